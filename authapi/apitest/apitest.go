@@ -4,6 +4,8 @@
 // authtest behind it. [API.Do] and [API.Send] send requests, and [API.Want] checks their responses. A Start function takes a function
 // that edits the configuration, or nil. Helpers end the test if they fail, so call them from the test's goroutine.
 //
+// A test of a short timeout runs with [InBubble], under a fake clock.
+//
 // Each package that uses apitest calls [Main] from its TestMain. Its tests must be external (package x_test), because apitest imports
 // the whole API. A helper belongs here only if the tests of several packages need it.
 //

@@ -6,9 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
-	"net/http/httptest"
 	"testing"
 
 	"github.com/coder/websocket"
@@ -19,12 +17,11 @@ import (
 // StartGateway is [StartRealTime] with the route /api/v1/events to an upstream that runs handler.
 func StartGateway(t *testing.T, handler http.HandlerFunc, change func(*authapi.Config, *authapi.Route)) *API {
 	t.Helper()
-	up := httptest.NewServer(handler)
-	t.Cleanup(up.Close)
+	upstream := StartUpstream(t, handler)
 	return StartRealTime(t, func(c *authapi.Config) {
 		c.Limit.Anonymous, c.Limit.APIKey = Rule(1000), Rule(1000)
 		r := authapi.Route{
-			Name: "events", PathPrefix: "/api/v1/events", Upstream: up.URL + "/base", Timeout: ServerTimeout, MaxBodyBytes: 64 << 20,
+			Name: "events", PathPrefix: "/api/v1/events", Upstream: upstream + "/base", Timeout: ServerTimeout, MaxBodyBytes: 64 << 20,
 			Rules: []authapi.RouteRule{
 				{Methods: []string{"GET"}, Scopes: []string{"events:read"}, Anonymous: true},
 				{Methods: []string{"POST", "PUT"}, Scopes: []string{"events:write"}, Cost: 5},
@@ -41,11 +38,7 @@ func StartGateway(t *testing.T, handler http.HandlerFunc, change func(*authapi.C
 // the URL.
 func RawUpstream(t *testing.T, response string) string {
 	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { ln.Close() })
+	ln := Listen(t)
 	go func() {
 		for {
 			conn, err := ln.Accept()
@@ -66,11 +59,7 @@ func RawUpstream(t *testing.T, response string) string {
 // CookieEcho starts an upstream that answers with the cookies that it got, and returns its URL.
 func CookieEcho(t *testing.T) string {
 	t.Helper()
-	up := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Write([]byte(r.Header.Get("Cookie")))
-	}))
-	t.Cleanup(up.Close)
-	return up.URL
+	return StartUpstream(t, func(w http.ResponseWriter, r *http.Request) { w.Write([]byte(r.Header.Get("Cookie"))) })
 }
 
 // StartSocketGateway is [StartGateway] with an upstream that echoes WebSocket messages. The channel gets the headers of each

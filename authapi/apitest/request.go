@@ -132,7 +132,7 @@ func (e *API) Form(path, credential, body string, headers ...string) Answer {
 // Raw sends bytes as they are on a new connection, and reads one response.
 func (e *API) Raw(request string) (Answer, error) {
 	e.T.Helper()
-	conn, err := net.Dial("tcp", e.Addr)
+	conn, err := Dial(e.Addr)
 	if err != nil {
 		e.T.Fatalf("dial: %v", err)
 	}
@@ -152,7 +152,7 @@ func (e *API) Raw(request string) (Answer, error) {
 
 // Open returns a connection on which the server has answered one request.
 func (e *API) Open() (net.Conn, error) {
-	conn, err := net.Dial("tcp", e.Addr)
+	conn, err := Dial(e.Addr)
 	if err != nil {
 		return nil, err
 	}

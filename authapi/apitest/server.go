@@ -16,7 +16,7 @@ import (
 	"sluice/authapi/usage/meter"
 )
 
-// API is a Server on a real listener, with fakes behind it.
+// API is a Server on a listener, with fakes behind it.
 type API struct {
 	T       *testing.T
 	Server  *authapi.Server
@@ -70,13 +70,18 @@ func Start(t *testing.T, change func(*authapi.Config)) *API {
 	if err != nil {
 		t.Fatalf("New: %v", err)
 	}
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	ln, err := listen()
 	if err != nil {
 		t.Fatalf("listen: %v", err)
 	}
 	done := make(chan error, 1)
 	go func() { done <- srv.Serve(ln) }()
-	transport := &http.Transport{DisableCompression: true}
+	transport := &http.Transport{
+		DisableCompression: true,
+		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+			return dial(ctx, new(net.Dialer), address)
+		},
+	}
 	t.Cleanup(func() {
 		transport.CloseIdleConnections()
 		ctx, cancel := context.WithTimeout(context.Background(), Timeout)

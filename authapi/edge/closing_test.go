@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -17,7 +16,6 @@ import (
 )
 
 func TestUnusedConnection_ClosesSilently(t *testing.T) {
-	t.Parallel()
 	certified := httptest.NewTLSServer(nil)
 	t.Cleanup(certified.Close)
 	for name, connect := range map[string]func(*testing.T, func(func(*authapi.Config)) *apitest.API) (*apitest.API, io.Reader){
@@ -37,30 +35,28 @@ func TestUnusedConnection_ClosesSilently(t *testing.T) {
 			return e, tls.Client(dialWire(e).conn, &tls.Config{RootCAs: trust.RootCAs, ServerName: "127.0.0.1"})
 		},
 		"Gubernator's listener": func(t *testing.T, serve func(func(*authapi.Config)) *apitest.API) (*apitest.API, io.Reader) {
+			ln := apitest.Listen(t)
 			e := serve(func(*authapi.Config) {})
-			ln, err := net.Listen("tcp", "127.0.0.1:0")
-			if err != nil {
-				t.Fatal(err)
-			}
 			go e.Server.ServeGubernator(ln) // Shutdown closes ln
 			e.Addr = ln.Addr().String()
 			return e, dialWire(e).conn
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		t.Run(name, apitest.Bubbled(func(t *testing.T) {
 			e, conn := connect(t, func(change func(*authapi.Config)) *apitest.API {
 				return apitest.StartRealTime(t, func(c *authapi.Config) { c.ReadTimeout = time.Second; change(c) })
 			})
+			began := time.Now()
 			if got, err := io.ReadAll(conn); err != nil || len(got) > 0 {
 				t.Errorf("read %q, %v, want the end of the connection", got, err)
 			}
+			apitest.WantElapsed(t, began, time.Second)
 			for _, d := range e.Server.RequestDurations() {
 				if slices.Max(d.Reading.Counts) != 0 {
 					t.Errorf("a request was counted in the group %s", d.Group)
 				}
 			}
-		})
+		}))
 	}
 }
 

@@ -123,21 +123,24 @@ func TestHeader_Room(t *testing.T) {
 }
 
 func TestBody_TooSlow(t *testing.T) {
-	t.Parallel()
-	e := apitest.StartRealTime(t, func(c *authapi.Config) { c.ReadTimeout = 200 * time.Millisecond })
-	for _, request := range []string{
-		"GET /livez HTTP/1.1\r\nHost: a\r\n",
-		"POST /api/v1/auth/login HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\nContent-Length: 10\r\n\r\n{",
-	} {
-		a, err := e.Raw(request)
-		if err != nil {
-			t.Fatalf("no response: %v", err)
+	apitest.InBubble(t, func(t *testing.T) {
+		e := apitest.StartRealTime(t, func(c *authapi.Config) { c.ReadTimeout = 200 * time.Millisecond })
+		for _, request := range []string{
+			"GET /livez HTTP/1.1\r\nHost: a\r\n",
+			"POST /api/v1/auth/login HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\nContent-Length: 10\r\n\r\n{",
+		} {
+			began := time.Now()
+			a, err := e.Raw(request)
+			apitest.WantElapsed(t, began, 200*time.Millisecond)
+			if err != nil {
+				t.Fatalf("no response: %v", err)
+			}
+			if a.Status != 408 {
+				t.Errorf("status %d, want 408; %s", a.Status, a.Body)
+			}
+			apitest.WantHeaders(t, a)
 		}
-		if a.Status != 408 {
-			t.Errorf("status %d, want 408; %s", a.Status, a.Body)
-		}
-		apitest.WantHeaders(t, a)
-	}
+	})
 }
 
 func TestPanic_Is500(t *testing.T) {

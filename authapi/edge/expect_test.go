@@ -24,7 +24,7 @@ type wire struct {
 
 func dialWire(e *apitest.API) *wire {
 	e.T.Helper()
-	conn, err := net.Dial("tcp", e.Addr)
+	conn, err := apitest.Dial(e.Addr)
 	if err != nil {
 		e.T.Fatal(err)
 	}
@@ -122,34 +122,35 @@ func TestExpect_PanicIs500(t *testing.T) {
 
 // Requests that cannot be read have a time too: their limits end within the window, and their durations are none of years.
 func TestBroken_TimeIsTheClocks(t *testing.T) {
-	t.Parallel()
-	e := apitest.StartRealTime(t, func(c *authapi.Config) {
-		c.ReadTimeout = 200 * time.Millisecond
+	apitest.InBubble(t, func(t *testing.T) {
+		e := apitest.StartRealTime(t, func(c *authapi.Config) {
+			c.ReadTimeout = 200 * time.Millisecond
+		})
+		for request, want := range map[string]int{
+			"nonsense\r\n\r\n":                   400,
+			"GET /livez HTTP/1.1\r\nHost: a\r\n": 408,
+			"GET /livez HTTP/1.1\r\nHost: a\r\nX-Long: " + strings.Repeat("a", 20<<10) + "\r\n\r\n": 431,
+			"POST /api/v1/auth/login HTTP/1.1\r\nHost: a\r\nContent-Length: 70000\r\n\r\n":          408,
+		} {
+			for _, kept := range []bool{false, true} {
+				w := dialWire(e)
+				if kept {
+					e.Want(w.send("GET /livez HTTP/1.1\r\nHost: a\r\n\r\n"), 200, "")
+				}
+				a := w.send(request)
+				if a.Status != want {
+					t.Errorf("%.80q: status %d, want %d", request, a.Status, want)
+				}
+				_, wait, _ := strings.Cut(a.Header.Get("RateLimit"), ";w=")
+				if seconds, err := strconv.Atoi(wait); err != nil || seconds > 60 {
+					t.Errorf("%.80q: RateLimit %q, want a window of 60 s at most", request, a.Header.Get("RateLimit"))
+				}
+			}
+		}
+		for _, d := range e.Server.RequestDurations() {
+			if sum := d.Reading.Sum; sum < 0 || sum > time.Minute {
+				t.Errorf("requests of group %s took %v", d.Group, sum)
+			}
+		}
 	})
-	for request, want := range map[string]int{
-		"nonsense\r\n\r\n":                   400,
-		"GET /livez HTTP/1.1\r\nHost: a\r\n": 408,
-		"GET /livez HTTP/1.1\r\nHost: a\r\nX-Long: " + strings.Repeat("a", 20<<10) + "\r\n\r\n": 431,
-		"POST /api/v1/auth/login HTTP/1.1\r\nHost: a\r\nContent-Length: 70000\r\n\r\n":          408,
-	} {
-		for _, kept := range []bool{false, true} {
-			w := dialWire(e)
-			if kept {
-				e.Want(w.send("GET /livez HTTP/1.1\r\nHost: a\r\n\r\n"), 200, "")
-			}
-			a := w.send(request)
-			if a.Status != want {
-				t.Errorf("%.80q: status %d, want %d", request, a.Status, want)
-			}
-			_, wait, _ := strings.Cut(a.Header.Get("RateLimit"), ";w=")
-			if seconds, err := strconv.Atoi(wait); err != nil || seconds > 60 {
-				t.Errorf("%.80q: RateLimit %q, want a window of 60 s at most", request, a.Header.Get("RateLimit"))
-			}
-		}
-	}
-	for _, d := range e.Server.RequestDurations() {
-		if sum := d.Reading.Sum; sum < 0 || sum > time.Minute {
-			t.Errorf("requests of group %s took %v", d.Group, sum)
-		}
-	}
 }

@@ -134,20 +134,21 @@ func TestRecord_OfAClientThatLeavesDuringItsBody(t *testing.T) {
 }
 
 func TestRecord_OfABodyThatStalls(t *testing.T) {
-	t.Parallel()
-	read := func(_ http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) }
-	e := apitest.StartGateway(t, read, func(c *authapi.Config, r *authapi.Route) {
-		apitest.TrustLoopback(c)
-		c.ReadTimeout, r.IdleTimeout = 2*time.Second, 2*time.Second
-	})
-	key, next := e.PutKey(nil, "*"), recorded(e)
-	for path, status := range map[string]int{"/api/v1/events": 400, "/api/v1/limits/check": 408} {
-		e.Raw("POST " + path + " HTTP/1.1\r\nHost: a\r\nX-Forwarded-For: 192.0.2.7\r\nX-API-Key: " + key +
-			"\r\nContent-Length: 100\r\n\r\nabc")
-		if r := next(1)[0]; r.Status != status || r.Path != path || r.KeyID == "" || r.Client != "192.0.2.7" {
-			t.Errorf("the record is %+v, want a %d at %s with the key and the client", r, status, path)
+	apitest.InBubble(t, func(t *testing.T) {
+		read := func(_ http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) }
+		e := apitest.StartGateway(t, read, func(c *authapi.Config, r *authapi.Route) {
+			apitest.TrustLoopback(c)
+			c.ReadTimeout, r.IdleTimeout = 2*time.Second, 2*time.Second
+		})
+		key, next := e.PutKey(nil, "*"), recorded(e)
+		for path, status := range map[string]int{"/api/v1/events": 400, "/api/v1/limits/check": 408} {
+			e.Raw("POST " + path + " HTTP/1.1\r\nHost: a\r\nX-Forwarded-For: 192.0.2.7\r\nX-API-Key: " + key +
+				"\r\nContent-Length: 100\r\n\r\nabc")
+			if r := next(1)[0]; r.Status != status || r.Path != path || r.KeyID == "" || r.Client != "192.0.2.7" {
+				t.Errorf("the record is %+v, want a %d at %s with the key and the client", r, status, path)
+			}
 		}
-	}
+	})
 }
 
 func TestRecord_OfAStreamThatIsCutOff(t *testing.T) {

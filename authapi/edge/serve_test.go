@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"io"
 	"log/slog"
-	"net"
 	"net/http"
 	"strings"
 	"sync"
@@ -40,39 +39,40 @@ func TestLog_QuotesNoMalformedRequest(t *testing.T) {
 }
 
 func TestKeepAlive_RespondsAfterAPauseAboveTheWriteTimeout(t *testing.T) {
-	t.Parallel()
-	const timeout = 300 * time.Millisecond
-	e := apitest.Start(t, func(c *authapi.Config) { c.WriteTimeout = timeout })
-	var all sync.WaitGroup
-	defer all.Wait()
-	for request, want := range map[string]int{
-		"POST /api/v1/auth/login HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\nExpect: 100-continue\r\n\r\n": 100,
-		"nonsense\r\n\r\n": 400,
-	} {
-		all.Go(func() {
-			conn, err := net.Dial("tcp", e.Addr)
-			if err != nil {
-				t.Error(err)
-				return
-			}
-			defer conn.Close()
-			conn.SetDeadline(time.Now().Add(time.Minute))
-			in := bufio.NewReader(conn)
-			ask := func(request string, want int) {
-				io.WriteString(conn, request)
-				response, err := http.ReadResponse(in, nil)
+	apitest.InBubble(t, func(t *testing.T) {
+		const timeout = 300 * time.Millisecond
+		e := apitest.Start(t, func(c *authapi.Config) { c.WriteTimeout = timeout })
+		var all sync.WaitGroup
+		defer all.Wait()
+		for request, want := range map[string]int{
+			"POST /api/v1/auth/login HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\nExpect: 100-continue\r\n\r\n": 100,
+			"nonsense\r\n\r\n": 400,
+		} {
+			all.Go(func() {
+				conn, err := apitest.Dial(e.Addr)
 				if err != nil {
-					t.Errorf("%q: %v, want the status %d", request, err, want)
+					t.Error(err)
 					return
 				}
-				if response.StatusCode != want {
-					t.Errorf("%q: the status is %d, want %d", request, response.StatusCode, want)
+				defer conn.Close()
+				conn.SetDeadline(time.Now().Add(time.Minute))
+				in := bufio.NewReader(conn)
+				ask := func(request string, want int) {
+					io.WriteString(conn, request)
+					response, err := http.ReadResponse(in, nil)
+					if err != nil {
+						t.Errorf("%q: %v, want the status %d", request, err, want)
+						return
+					}
+					if response.StatusCode != want {
+						t.Errorf("%q: the status is %d, want %d", request, response.StatusCode, want)
+					}
+					io.Copy(io.Discard, response.Body)
 				}
-				io.Copy(io.Discard, response.Body)
-			}
-			ask("GET /livez HTTP/1.1\r\nHost: a\r\n\r\n", 200)
-			time.Sleep(timeout) // until the deadline of that response has passed
-			ask(request, want)
-		})
-	}
+				ask("GET /livez HTTP/1.1\r\nHost: a\r\n\r\n", 200)
+				time.Sleep(timeout) // until the deadline of that response has passed
+				ask(request, want)
+			})
+		}
+	})
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"net/netip"
 	"strings"
 	"testing"
@@ -27,7 +26,7 @@ type scene struct {
 func newScene(t *testing.T, change func(*authapi.Config, *authapi.Route)) *scene {
 	t.Helper()
 	s := &scene{arrived: make(chan struct{}, 1)}
-	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	upstream := apitest.StartUpstream(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/app/hold" {
 			s.arrived <- struct{}{}
 			select {
@@ -36,10 +35,9 @@ func newScene(t *testing.T, change func(*authapi.Config, *authapi.Route)) *scene
 			}
 		}
 		io.WriteString(w, "ten bytes.")
-	}))
-	t.Cleanup(upstream.Close)
+	})
 	s.API = apitest.StartAccounts(t, func(c *authapi.Config) {
-		r := authapi.Route{Name: "app", PathPrefix: "/app", Upstream: upstream.URL, Timeout: apitest.ServerTimeout}
+		r := authapi.Route{Name: "app", PathPrefix: "/app", Upstream: upstream, Timeout: apitest.ServerTimeout}
 		change(c, &r)
 		c.Routes = []authapi.Route{r}
 	})
@@ -239,10 +237,8 @@ var causes = []struct {
 }
 
 func TestWhy_NamesTheSettingOfEachRefusal(t *testing.T) {
-	t.Parallel()
 	for _, c := range causes {
-		t.Run(cmp.Or(c.name, c.want), func(t *testing.T) {
-			t.Parallel()
+		t.Run(cmp.Or(c.name, c.want), apitest.BubbledIf(c.status == 408, func(t *testing.T) {
 			s := newScene(t, c.change)
 			response := c.send(s)
 			s.Want(response, c.status, "")
@@ -266,7 +262,7 @@ func TestWhy_NamesTheSettingOfEachRefusal(t *testing.T) {
 			if strings.Contains(told, " = ") {
 				t.Errorf("the caller learns a setting: %s", told)
 			}
-		})
+		}))
 	}
 }
 

@@ -91,7 +91,6 @@ func beginPost(e *apitest.API, key string, body io.Reader) *http.Response {
 }
 
 func TestBalance_EachEndSettlesOnce(t *testing.T) {
-	t.Parallel()
 	done := make(chan struct{})
 	close(done)
 	long := func(w http.ResponseWriter, r *http.Request) {
@@ -112,8 +111,7 @@ func TestBalance_EachEndSettlesOnce(t *testing.T) {
 		"not reached":    {nil, 502, 0, 0},
 		"time-out":       {neverRespond, 504, 100, 5},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		t.Run(name, apitest.BubbledIf(tt.status == 504, func(t *testing.T) {
 			e, key := startPrepaid(t, 1, tt.upstream, func(r *authapi.Route, _ *limiter.Config) {
 				if tt.upstream == nil {
 					r.Upstream = strings.Replace(r.Upstream, "http:", "https:", 1) // the handshake fails
@@ -126,7 +124,7 @@ func TestBalance_EachEndSettlesOnce(t *testing.T) {
 				wantBalance(e, credits, n*tt.credits, 0)
 				wantBalance(e, calls, n*tt.calls, 0)
 			}
-		})
+		}))
 	}
 }
 
@@ -226,37 +224,39 @@ func TestBalance_ParallelRequestsNeverOverspend(t *testing.T) {
 }
 
 func TestSlots_EndOfLeaseCancelsTheRequest(t *testing.T) {
-	t.Parallel()
-	var api atomic.Pointer[apitest.API]
-	e, key := startPrepaid(t, 1, func(w http.ResponseWriter, r *http.Request) {
-		api.Load().Cluster.SetUnavailable(state.ErrUnavailable)
-		neverRespond(w, r)
-	}, func(_ *authapi.Route, l *limiter.Config) { l.SlotLease = 2 * time.Second })
-	api.Store(e)
-	e.Want(e.Do("POST", "/api/v1/events", "{}", "X-API-Key", key), 503, "cluster_unavailable")
-	e.Cluster.SetUnavailable(nil)
-	wantBalance(e, credits, 0, 0)
-	wantBalance(e, calls, 0, 0)
-	if n := e.Server.LostSlots(); n != 1 {
-		t.Errorf("%d requests count as cancelled, want 1", n)
-	}
+	apitest.InBubble(t, func(t *testing.T) {
+		var api atomic.Pointer[apitest.API]
+		e, key := startPrepaid(t, 1, func(w http.ResponseWriter, r *http.Request) {
+			api.Load().Cluster.SetUnavailable(state.ErrUnavailable)
+			neverRespond(w, r)
+		}, func(_ *authapi.Route, l *limiter.Config) { l.SlotLease = 2 * time.Second })
+		api.Store(e)
+		e.Want(e.Do("POST", "/api/v1/events", "{}", "X-API-Key", key), 503, "cluster_unavailable")
+		e.Cluster.SetUnavailable(nil)
+		wantBalance(e, credits, 0, 0)
+		wantBalance(e, calls, 0, 0)
+		if n := e.Server.LostSlots(); n != 1 {
+			t.Errorf("%d requests count as cancelled, want 1", n)
+		}
+	})
 }
 
 func TestSlots_WebSocketKeepsItsSlot(t *testing.T) {
-	t.Parallel()
-	e, _ := apitest.StartSocketGateway(t, func(c *authapi.Config, _ *authapi.Route) {
-		apitest.UseLog(t, c, func(l *limiter.Config) { l.SlotLease = 2 * time.Second })
-		slots := apitest.Slots("parallel", 9, authapi.ByKey)
-		slots.PlanLimits = map[string]int64{authapi.PlanNone: 1}
-		c.Limit.Policies = []authapi.Policy{slots}
+	apitest.InBubble(t, func(t *testing.T) {
+		e, _ := apitest.StartSocketGateway(t, func(c *authapi.Config, _ *authapi.Route) {
+			apitest.UseLog(t, c, func(l *limiter.Config) { l.SlotLease = 2 * time.Second })
+			slots := apitest.Slots("parallel", 9, authapi.ByKey)
+			slots.PlanLimits = map[string]int64{authapi.PlanNone: 1}
+			c.Limit.Policies = []authapi.Policy{slots}
+		})
+		key := e.PutKey(nil, "*")
+		first := e.MustSocket(key)
+		e.Want(e.Do("GET", "/api/v1/events", "", "X-API-Key", key), 429, "too_many_in_flight")
+		first.CloseNow()
+		wantSockets(e, 0)
+		second := e.MustSocket(key)
+		e.Cluster.SetUnavailable(state.ErrUnavailable)
+		apitest.WantEnd(t, second, "after the lease")
+		e.Cluster.SetUnavailable(nil)
 	})
-	key := e.PutKey(nil, "*")
-	first := e.MustSocket(key)
-	e.Want(e.Do("GET", "/api/v1/events", "", "X-API-Key", key), 429, "too_many_in_flight")
-	first.CloseNow()
-	wantSockets(e, 0)
-	second := e.MustSocket(key)
-	e.Cluster.SetUnavailable(state.ErrUnavailable)
-	apitest.WantEnd(t, second, "after the lease")
-	e.Cluster.SetUnavailable(nil)
 }

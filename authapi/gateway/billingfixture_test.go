@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"net/url"
 	"os"
 	"slices"
@@ -58,7 +57,7 @@ func balanceOf(policy string) quota.BalanceName {
 func newBillingFixture(t *testing.T, change ...func(*limiter.Config)) *billingFixture {
 	s := &billingFixture{journal: t.TempDir(), script: make(chan []http.HandlerFunc, 3), resumed: make(chan struct{})}
 	s.resume = sync.OnceFunc(func() { close(s.resumed) })
-	up := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	up := apitest.StartUpstream(t, func(w http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
 		select {
 		case steps := <-s.script:
@@ -68,13 +67,12 @@ func newBillingFixture(t *testing.T, change ...func(*limiter.Config)) *billingFi
 		default:
 			t.Errorf("the upstream got an unexpected %s", r.Method)
 		}
-	}))
-	t.Cleanup(up.Close)
+	})
 	s.API = apitest.Start(t, func(c *authapi.Config) {
 		apitest.TrustLoopback(c)
 		apitest.UseLog(t, c, change...)
 		c.Usage.Meter, c.Limit.APIKey = openMeter(t, s.journal), apitest.Rule(1e9)
-		c.Routes, c.Limit.Policies = billingRoutes(t, up.URL), billingPolicies("500")
+		c.Routes, c.Limit.Policies = billingRoutes(t, up), billingPolicies("500")
 		c.Logger = slog.New(slog.NewTextHandler(&s.log, nil))
 		s.live = c.Live()
 	})

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -83,39 +84,43 @@ func TestConnections_ClosedAsARequestArrives(t *testing.T) {
 
 // TestConnections_ReusedOneWaits checks that a request on a reused connection ends when its client hangs up or its time is over.
 func TestConnections_ReusedOneWaits(t *testing.T) {
-	t.Parallel()
 	for _, hangUp := range []bool{false, true} {
 		if hangUp && runtime.GOOS != "linux" {
 			continue
 		}
-		entered, gone := make(chan bool, 1), make(chan error, 1)
-		s := newScript(t, func(n int64, conn net.Conn, r *bufio.Reader, req *http.Request) bool {
-			if n == 1 {
-				return good(n, conn, r, req)
+		t.Run(fmt.Sprint("hang-up ", hangUp), apitest.BubbledIf(!hangUp, func(t *testing.T) {
+			entered, gone := make(chan bool, 1), make(chan error, 1)
+			s := newScript(t, func(n int64, conn net.Conn, r *bufio.Reader, req *http.Request) bool {
+				if n == 1 {
+					return good(n, conn, r, req)
+				}
+				entered <- true
+				_, err := r.ReadByte()
+				gone <- err
+				return false
+			})
+			e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) {
+				if r.Timeout = time.Second; hangUp {
+					r.Timeout = time.Minute
+				}
+			}, s.url)
+			if a := e.Do("GET", "/x", ""); a.Status != 200 {
+				t.Fatalf("the first request: status %d", a.Status)
 			}
-			entered <- true
-			_, err := r.ReadByte()
-			gone <- err
-			return false
-		})
-		e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) {
-			if r.Timeout = time.Second; hangUp {
-				r.Timeout = time.Minute
+			began := time.Now()
+			conn, r := dial(e, "GET /x HTTP/1.1\r\nHost: a\r\n\r\n")
+			within(t, "request", entered)
+			if hangUp {
+				conn.Close()
+			} else if resp, err := http.ReadResponse(r, nil); err != nil || resp.StatusCode != 504 {
+				t.Errorf("got %v, %v, want a 504", resp, err)
+			} else {
+				apitest.WantElapsed(t, began, time.Second)
 			}
-		}, s.url)
-		if a := e.Do("GET", "/x", ""); a.Status != 200 {
-			t.Fatalf("the first request: status %d", a.Status)
-		}
-		conn, r := dial(e, "GET /x HTTP/1.1\r\nHost: a\r\n\r\n")
-		within(t, "request", entered)
-		if hangUp {
-			conn.Close()
-		} else if resp, err := http.ReadResponse(r, nil); err != nil || resp.StatusCode != 504 {
-			t.Errorf("got %v, %v, want a 504", resp, err)
-		}
-		if within(t, "end at the upstream", gone) == nil || s.conns.Load() != 1 {
-			t.Errorf("hang-up %v: the upstream got more bytes, or %d connections", hangUp, s.conns.Load())
-		}
+			if within(t, "end at the upstream", gone) == nil || s.conns.Load() != 1 {
+				t.Errorf("the upstream got more bytes, or %d connections", s.conns.Load())
+			}
+		}))
 	}
 }
 

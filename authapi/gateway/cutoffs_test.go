@@ -66,7 +66,6 @@ func stubborn(_ int64, conn net.Conn, r *bufio.Reader, req *http.Request) bool {
 
 // TestCutoffs_NameTheirSetting has a request for each setting that can cut a running transfer.
 func TestCutoffs_NameTheirSetting(t *testing.T) {
-	t.Parallel()
 	const (
 		short, longer = 500 * time.Millisecond, 2 * time.Second
 		upgrade       = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n"
@@ -101,8 +100,7 @@ func TestCutoffs_NameTheirSetting(t *testing.T) {
 		{`routes.x.max_websockets = 1`, "GET /x/socket", upgrade, true, func(_ *config, r *route) { r.MaxWebSockets = 1 }},
 		{`routes.x.max_requests = 1`, "GET /x/events", "\r\n", true, func(_ *config, r *route) { r.MaxRequests = 1 }},
 	} {
-		t.Run(tt.request+" "+tt.setting, func(t *testing.T) {
-			t.Parallel()
+		t.Run(tt.request+" "+tt.setting, apitest.BubbledIf(tt.request == "PUT /x/upload" || tt.request == "GET /x/events", func(t *testing.T) {
 			e := newRoute(t, func(c *config, r *route) {
 				r.WebSocket = true
 				tt.change(c, r)
@@ -119,37 +117,38 @@ func TestCutoffs_NameTheirSetting(t *testing.T) {
 			}
 			_, path, _ := strings.Cut(tt.request, " ")
 			wantCutBy(e, path, tt.setting)
-		})
+		}))
 	}
 }
 
 // A slow upload stays until its place is needed. Then it goes before any stream, even for its own caller.
 func TestUploads_SlowOneMakesRoomFirst(t *testing.T) {
-	t.Parallel()
-	e := newRoute(t, func(c *authapi.Config, r *authapi.Route) {
-		c.ReadTimeout, r.MaxRequests = 2*time.Second, 3
-	}, newScript(t, stubborn).url)
-	key := e.PutKey(nil)
-	header := " HTTP/1.1\r\nHost: a\r\nX-API-Key: " + key + "\r\n"
-	_, events := dial(e, "GET /x/events"+header+"\r\n")
-	if _, err := events.Peek(1); err != nil {
-		t.Fatal(err)
-	}
-	const lead = 1 << 20 // bytes, which buy a quarter of an hour
-	quick, quickResponse := dial(e, fmt.Sprintf("PUT /x/quick%sContent-Length: %d\r\n\r\n%s", header, lead+1, strings.Repeat("a", lead)))
-	_, slowResponse := dial(e, "PUT /x/slow"+header+"Content-Length: 100000\r\n\r\nabc")
-	apitest.Eventually(t, "three requests at the upstream", func() bool { return upstream(e, 0).InFlight == 3 })
+	apitest.InBubble(t, func(t *testing.T) {
+		e := newRoute(t, func(c *authapi.Config, r *authapi.Route) {
+			c.ReadTimeout, r.MaxRequests = 2*time.Second, 3
+		}, newScript(t, stubborn).url)
+		key := e.PutKey(nil)
+		header := " HTTP/1.1\r\nHost: a\r\nX-API-Key: " + key + "\r\n"
+		_, events := dial(e, "GET /x/events"+header+"\r\n")
+		if _, err := events.Peek(1); err != nil {
+			t.Fatal(err)
+		}
+		const lead = 1 << 20 // bytes, which buy a quarter of an hour
+		quick, quickResponse := dial(e, fmt.Sprintf("PUT /x/quick%sContent-Length: %d\r\n\r\n%s", header, lead+1, strings.Repeat("a", lead)))
+		_, slowResponse := dial(e, "PUT /x/slow"+header+"Content-Length: 100000\r\n\r\nabc")
+		apitest.Eventually(t, "three requests at the upstream", func() bool { return upstream(e, 0).InFlight == 3 })
 
-	apitest.Eventually(t, "a place for the same caller", func() bool { return e.Send("GET", "/x", key, nil).Status == 200 })
-	if resp, err := http.ReadResponse(slowResponse, nil); err != nil || resp.StatusCode != 400 {
-		t.Errorf("the slow upload gets %v and %v, want a 400", resp, err)
-	}
-	io.WriteString(quick, "a")
-	if resp, err := http.ReadResponse(quickResponse, nil); err != nil || resp.StatusCode != 200 {
-		t.Errorf("the quick upload gets %v and %v, want a 200", resp, err)
-	}
-	wantCutBy(e, "/x/slow", "routes.x.max_requests = 3")
-	apitest.Eventually(t, "only the stream at the upstream", func() bool { return upstream(e, 0).InFlight == 1 })
+		apitest.Eventually(t, "a place for the same caller", func() bool { return e.Send("GET", "/x", key, nil).Status == 200 })
+		if resp, err := http.ReadResponse(slowResponse, nil); err != nil || resp.StatusCode != 400 {
+			t.Errorf("the slow upload gets %v and %v, want a 400", resp, err)
+		}
+		io.WriteString(quick, "a")
+		if resp, err := http.ReadResponse(quickResponse, nil); err != nil || resp.StatusCode != 200 {
+			t.Errorf("the quick upload gets %v and %v, want a 200", resp, err)
+		}
+		wantCutBy(e, "/x/slow", "routes.x.max_requests = 3")
+		apitest.Eventually(t, "only the stream at the upstream", func() bool { return upstream(e, 0).InFlight == 1 })
+	})
 }
 
 // The client never pauses, but takes minutes to empty the system's buffers.
@@ -215,10 +214,8 @@ func TestUpstreams_LogNamesTheCureForClosedConnections(t *testing.T) {
 
 // With include_usage, the gateway reads leading blanks and compressed bodies before it connects to an upstream.
 func TestUploads_ThatAreReadAheadCountForMaxRequests(t *testing.T) {
-	t.Parallel()
 	for name, rest := range map[string]string{"blanks": "\r\n ", "gzip": "Content-Encoding: gzip\r\n\r\n\x1f"} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		t.Run(name, apitest.Bubbled(func(t *testing.T) {
 			e := newRoute(t, func(c *authapi.Config, r *authapi.Route) {
 				c.ReadTimeout, r.IdleTimeout, r.IncludeUsage, r.MaxRequests = 2*time.Second, time.Hour, true, 1
 				tokens := apitest.PolicyBy("tokens", apitest.Window(1e6, 3600), authapi.ByOrganization)
@@ -230,6 +227,6 @@ func TestUploads_ThatAreReadAheadCountForMaxRequests(t *testing.T) {
 			apitest.Eventually(t, "the upload has a place", func() bool { return upstream(e, 0).InFlight == 1 })
 			apitest.Eventually(t, "the slow upload makes room", func() bool { return e.Send("GET", "/x", key, nil).Status == 200 })
 			wantCutBy(e, "/x/upload", "routes.x.max_requests = 1")
-		})
+		}))
 	}
 }

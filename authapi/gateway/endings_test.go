@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -198,13 +199,12 @@ func checks(want bill, ask wayIn) []ending {
 }
 
 func TestEndings(t *testing.T) {
-	t.Parallel()
+	timed := regexp.MustCompile(`\blease|times out|timeout`)
 	for way, list := range endings {
 		for _, e := range list {
-			t.Run(way+"/"+e.name, func(t *testing.T) {
-				t.Parallel()
+			t.Run(way+"/"+e.name, apitest.BubbledIf(timed.MatchString(e.name), func(t *testing.T) {
 				s := newBillingFixture(t, func(c *limiter.Config) {
-					if strings.Contains(e.name, "lease") {
+					if strings.Contains(e.name, " lease ") {
 						c.SlotLease = 2 * time.Second
 					}
 				})
@@ -214,7 +214,7 @@ func TestEndings(t *testing.T) {
 				if !neverEnds && !strings.Contains(e.name, "never hears of the commit") {
 					apitest.WaitFor(t, func() error { return s.checkRecords(e.want) })
 				}
-			})
+			}))
 		}
 	}
 }

@@ -35,7 +35,7 @@ func within[T any](t *testing.T, what string, from <-chan T) T {
 // dial connects to the server and sends.
 func dial(e *apitest.API, request string) (net.Conn, *bufio.Reader) {
 	e.T.Helper()
-	conn, err := net.Dial("tcp", e.Addr)
+	conn, err := apitest.Dial(e.Addr)
 	if err != nil {
 		e.T.Fatal(err)
 	}
@@ -162,14 +162,12 @@ func TestExchange_BothWaysAtOnce(t *testing.T) {
 // TestExchange_SteadyUploadBesideAResponse: an upstream sends its header before it reads. The upload takes several times the timeouts.
 // If it then stops, the client gets the blame.
 func TestExchange_SteadyUploadBesideAResponse(t *testing.T) {
-	t.Parallel()
 	const timeout, size = time.Second, 30
 	for name, tt := range map[string]struct {
 		maxAnswerBytes int64
 		sent           int
 	}{"streamed": {0, size}, "held back": {1000, size}, "stopped": {0, size / 2}} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		t.Run(name, apitest.Bubbled(func(t *testing.T) {
 			s := newScript(t, func(_ int64, conn net.Conn, _ *bufio.Reader, req *http.Request) bool {
 				io.WriteString(conn, "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
 				_, err := io.Copy(io.Discard, req.Body)
@@ -201,7 +199,7 @@ func TestExchange_SteadyUploadBesideAResponse(t *testing.T) {
 			if body, err := io.ReadAll(resp.Body); string(body) != "ok" || err != nil {
 				t.Errorf("got %d %q and %v, want ok", resp.StatusCode, body, err)
 			}
-		})
+		}))
 	}
 }
 
@@ -232,7 +230,17 @@ func TestExchange_EarlyResponse(t *testing.T) {
 
 // TestExchange_SlowUpstreamIsNotTheClientsFault: what the client waits for the upstream to take does not count against it.
 func TestExchange_SlowUpstreamIsNotTheClientsFault(t *testing.T) {
+	apitest.InBubble(t, uploadToSlowUpstream)
+}
+
+// The same with the buffers of real sockets.
+func TestExchange_SlowUpstreamIsNotTheClientsFault_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
+	uploadToSlowUpstream(t)
+}
+
+func uploadToSlowUpstream(t *testing.T) {
 	s := newScript(t, func(_ int64, conn net.Conn, r *bufio.Reader, req *http.Request) bool {
 		time.Sleep(700 * time.Millisecond) // longer than the client's grace: this is what is under test
 		n, err := io.Copy(io.Discard, req.Body)
@@ -283,15 +291,16 @@ func TestExchange_NobodyReads(t *testing.T) {
 
 // TestExchange_LongSilence: a response that was silent for longer than a client may take to read it still has its end.
 func TestExchange_LongSilence(t *testing.T) {
-	t.Parallel()
-	e := apitest.StartGateway(t, func(w http.ResponseWriter, r *http.Request) {
-		io.WriteString(w, "a")
-		w.(http.Flusher).Flush()
-		time.Sleep(400 * time.Millisecond) // is what is under test
-	}, func(c *authapi.Config, _ *authapi.Route) { c.WriteTimeout = 100 * time.Millisecond })
-	if a := e.Do("GET", "/api/v1/events", ""); a.Status != 200 || a.Body != "a" {
-		t.Errorf("%d %q", a.Status, a.Body)
-	}
+	apitest.InBubble(t, func(t *testing.T) {
+		e := apitest.StartGateway(t, func(w http.ResponseWriter, r *http.Request) {
+			io.WriteString(w, "a")
+			w.(http.Flusher).Flush()
+			time.Sleep(400 * time.Millisecond) // is what is under test
+		}, func(c *authapi.Config, _ *authapi.Route) { c.WriteTimeout = 100 * time.Millisecond })
+		if a := e.Do("GET", "/api/v1/events", ""); a.Status != 200 || a.Body != "a" {
+			t.Errorf("%d %q", a.Status, a.Body)
+		}
+	})
 }
 
 func TestExchange_ResponseLimit(t *testing.T) {

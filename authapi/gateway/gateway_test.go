@@ -245,49 +245,47 @@ func TestGateway_BodyLimit(t *testing.T) {
 }
 
 func TestGateway_UpstreamFailures(t *testing.T) {
-	t.Parallel()
-	release := make(chan struct{})
-	e := apitest.StartGateway(t, func(w http.ResponseWriter, r *http.Request) {
-		switch r.URL.Path {
-		case "/base/api/v1/events/slow":
-			<-release
-		case "/base/api/v1/events/abort":
-			panic(http.ErrAbortHandler)
+	apitest.InBubble(t, func(t *testing.T) {
+		release := make(chan struct{})
+		e := apitest.StartGateway(t, func(w http.ResponseWriter, r *http.Request) {
+			switch r.URL.Path {
+			case "/base/api/v1/events/slow":
+				<-release
+			case "/base/api/v1/events/abort":
+				panic(http.ErrAbortHandler)
+			}
+		}, func(c *authapi.Config, r *authapi.Route) {
+			r.Timeout = 200 * time.Millisecond
+			c.Routes = append(c.Routes, authapi.Route{Name: "dead", PathPrefix: "/dead", Upstream: "http://" + deadAddress(t)})
+		})
+		defer close(release)
+		key := e.PutKey(nil, "*")
+		for path, want := range map[string]struct {
+			status int
+			code   string
+		}{
+			"/api/v1/events/slow":  {504, "gateway_timeout"},
+			"/api/v1/events/abort": {502, "bad_gateway"},
+			"/dead/x":              {502, "bad_gateway"},
+		} {
+			a := e.Do("GET", path, "", "X-API-Key", key)
+			if a.Status != want.status {
+				t.Errorf("%s: status %d, want %d", path, a.Status, want.status)
+				continue
+			}
+			e.Want(a, want.status, want.code)
+			apitest.WantHeaders(t, a)
 		}
-	}, func(c *authapi.Config, r *authapi.Route) {
-		r.Timeout = 200 * time.Millisecond
-		c.Routes = append(c.Routes, authapi.Route{Name: "dead", PathPrefix: "/dead", Upstream: "http://" + deadAddress(t)})
 	})
-	defer close(release)
-	key := e.PutKey(nil, "*")
-	for path, want := range map[string]struct {
-		status int
-		code   string
-	}{
-		"/api/v1/events/slow":  {504, "gateway_timeout"},
-		"/api/v1/events/abort": {502, "bad_gateway"},
-		"/dead/x":              {502, "bad_gateway"},
-	} {
-		a := e.Do("GET", path, "", "X-API-Key", key)
-		if a.Status != want.status {
-			t.Errorf("%s: status %d, want %d", path, a.Status, want.status)
-			continue
-		}
-		e.Want(a, want.status, want.code)
-		apitest.WantHeaders(t, a)
-	}
 }
 
 // deadAddress is one that nobody listens on.
 func deadAddress(t *testing.T) string {
 	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	ln := apitest.Listen(t)
 	defer ln.Close()
 	// An open connection keeps the system from giving the port to another test's listener.
-	client, err := net.Dial("tcp", ln.Addr().String())
+	client, err := apitest.Dial(ln.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}

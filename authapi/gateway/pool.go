@@ -14,6 +14,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"sluice/authapi/edge/conn"
+	"sluice/authapi/internal/testhook"
 	"sluice/authapi/policy/route"
 )
 
@@ -61,7 +62,7 @@ func newConnPool(u route.Upstream, connect time.Duration, maxIdle int, ca *x509.
 // in a private network that such a proxy cannot reach.
 func (p *connPool) dial(ctx context.Context) (*upstreamConn, error) {
 	dialer := net.Dialer{Timeout: p.connect, KeepAlive: conn.KeepAlive}
-	tcp, err := dialer.DialContext(ctx, "tcp", p.address)
+	tcp, err := testhook.Dial(ctx, &dialer, p.address)
 	if err != nil {
 		return nil, err
 	}

@@ -15,7 +15,6 @@ import (
 
 // TestSpending checks what a request spends from a quota of requests and from a quota of tokens, and that usage reports the same.
 func TestSpending(t *testing.T) {
-	t.Parallel()
 	const start, text, failure = "data: {\"model\":\"small\",\"n\":10}\n\n", "data: {}\n\n", "event: error\ndata: {}\n\n"
 	events := func(body string) http.HandlerFunc {
 		return func(w http.ResponseWriter, _ *http.Request) {
@@ -49,14 +48,12 @@ func TestSpending(t *testing.T) {
 		"long time-out":  {"POST", 100_000, slow, 504, 5, 400, ""},
 		"broken":         {"POST", 2, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, 502, 5, 0, ""},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			up := httptest.NewServer(tt.upstream)
-			defer up.Close()
-			r := authapi.Route{Name: "llm", PathPrefix: "/llm", Upstream: up.URL, TagField: "model", IdleTimeout: apitest.Timeout}
+		t.Run(name, apitest.BubbledIf(tt.status == 504, func(t *testing.T) {
+			up := apitest.StartUpstream(t, tt.upstream)
+			r := authapi.Route{Name: "llm", PathPrefix: "/llm", Upstream: up, TagField: "model", IdleTimeout: apitest.Timeout}
 			r.Rules = []authapi.RouteRule{{Methods: []string{"*"}, Cost: 5}}
 			if tt.upstream == nil {
-				r.Upstream = strings.Replace(up.URL, "http:", "https:", 1) // the handshake fails
+				r.Upstream = strings.Replace(up, "http:", "https:", 1) // the handshake fails
 			} else if tt.status == 504 {
 				r.Timeout = 300 * time.Millisecond
 			}
@@ -95,7 +92,7 @@ func TestSpending(t *testing.T) {
 					t.Errorf("%s: usage has %v, want %d for the tag %q", name, units, want, tt.tag)
 				}
 			}
-		})
+		}))
 	}
 }
 

@@ -93,61 +93,62 @@ func TestSticky(t *testing.T) {
 }
 
 func TestSticky_SlowRequestsMoveOnlyTheirCaller(t *testing.T) {
-	t.Parallel()
-	var hangs atomic.Bool
-	serve := func(name string) string {
-		return newScript(t, func(_ int64, conn net.Conn, r *bufio.Reader, req *http.Request) bool {
-			hung := name == "a" && hangs.Load()
-			if hung || req.URL.RawQuery == "slow" {
-				io.Copy(io.Discard, r) // until the gateway gives up
-				return false
-			}
-			io.WriteString(conn, "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n"+name)
-			return true
-		}).url
-	}
-	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.Sticky, r.Timeout = true, 2*time.Second }, serve("a"), serve("b"))
-	var keys []string // whose upstream is a
-	for len(keys) < 3 {
-		if key := e.PutKey(nil); e.Send("GET", "/x", key, nil).Body == "a" {
-			keys = append(keys, key)
+	apitest.InBubble(t, func(t *testing.T) {
+		var hangs atomic.Bool
+		serve := func(name string) string {
+			return newScript(t, func(_ int64, conn net.Conn, r *bufio.Reader, req *http.Request) bool {
+				hung := name == "a" && hangs.Load()
+				if hung || req.URL.RawQuery == "slow" {
+					io.Copy(io.Discard, r) // until the gateway gives up
+					return false
+				}
+				io.WriteString(conn, "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n"+name)
+				return true
+			}).url
 		}
-	}
-	timeOut := func(key, target string, times int) {
-		t.Helper()
-		statuses := make(chan int, times)
-		for range times {
-			go func() { statuses <- e.Send("GET", target, key, nil).Status }()
-		}
-		for range times {
-			if got := within(t, "response", statuses); got != 504 {
-				t.Fatalf("got %d, want 504", got)
+		e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.Sticky, r.Timeout = true, 2*time.Second }, serve("a"), serve("b"))
+		var keys []string // whose upstream is a
+		for len(keys) < 3 {
+			if key := e.PutKey(nil); e.Send("GET", "/x", key, nil).Body == "a" {
+				keys = append(keys, key)
 			}
 		}
-	}
-	wantAt := func(when, key, want string) {
-		t.Helper()
-		if got := e.Send("GET", "/x", key, nil).Body; got != want {
-			t.Errorf("%s goes to %q, want %s", when, got, want)
+		timeOut := func(key, target string, times int) {
+			t.Helper()
+			statuses := make(chan int, times)
+			for range times {
+				go func() { statuses <- e.Send("GET", target, key, nil).Status }()
+			}
+			for range times {
+				if got := within(t, "response", statuses); got != 504 {
+					t.Fatalf("got %d, want 504", got)
+				}
+			}
 		}
-	}
+		wantAt := func(when, key, want string) {
+			t.Helper()
+			if got := e.Send("GET", "/x", key, nil).Body; got != want {
+				t.Errorf("%s goes to %q, want %s", when, got, want)
+			}
+		}
 
-	timeOut(keys[0], "/x?slow", 3)
-	wantAt("after one caller's slow requests, another caller", keys[1], "a")
-	wantAt("once the upstream has responded to another, the slow caller", keys[0], "a")
+		timeOut(keys[0], "/x?slow", 3)
+		wantAt("after one caller's slow requests, another caller", keys[1], "a")
+		wantAt("once the upstream has responded to another, the slow caller", keys[0], "a")
 
-	timeOut(keys[0], "/x?slow", 3)
-	timeOut(keys[0], "/x?slow", 3)
-	timeOut(keys[0], "/x?slow", 2)
-	wantAt("after one caller's slow requests at all upstreams, another caller", keys[1], "a")
+		timeOut(keys[0], "/x?slow", 3)
+		timeOut(keys[0], "/x?slow", 3)
+		timeOut(keys[0], "/x?slow", 2)
+		wantAt("after one caller's slow requests at all upstreams, another caller", keys[1], "a")
 
-	hangs.Store(true)
-	timeOut(keys[0], "/x", 3)
-	wantAt("the only caller of an upstream that hangs", keys[0], "b")
-	timeOut(keys[1], "/x", 1)
-	for _, key := range keys {
-		wantAt("after the timeouts of two callers, every caller", key, "b")
-	}
+		hangs.Store(true)
+		timeOut(keys[0], "/x", 3)
+		wantAt("the only caller of an upstream that hangs", keys[0], "b")
+		timeOut(keys[1], "/x", 1)
+		for _, key := range keys {
+			wantAt("after the timeouts of two callers, every caller", key, "b")
+		}
+	})
 }
 
 // Another upstream does not know the caller's session, so a full one refuses.

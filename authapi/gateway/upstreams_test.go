@@ -33,10 +33,7 @@ type script struct {
 
 func newScript(t *testing.T, respond func(n int64, conn net.Conn, r *bufio.Reader, req *http.Request) bool) *script {
 	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	ln := apitest.Listen(t)
 	s := &script{url: "http://" + ln.Addr().String(), ln: ln, open: map[net.Conn]bool{}}
 	t.Cleanup(s.close)
 	go func() {
@@ -233,18 +230,19 @@ func TestUpstreams_HealthyOneIsFound(t *testing.T) {
 }
 
 func TestUpstreams_OneCallersTimeoutsLeaveTheRouteUp(t *testing.T) {
-	t.Parallel()
-	hang := func(_ int64, _ net.Conn, r *bufio.Reader, _ *http.Request) bool {
-		io.Copy(io.Discard, r) // until the gateway gives up
-		return false
-	}
-	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxFails, r.Timeout = 1, 100*time.Millisecond }, newScript(t, hang).url)
-	for i, up := range []bool{true, false} {
-		e.Want(e.Send("GET", "/x", e.PutKey(nil), nil), 504, "gateway_timeout")
-		if got := upstream(e, 0); got.Up != up {
-			t.Errorf("after the timeouts of %d callers: %+v, want Up to be %v", i+1, got, up)
+	apitest.InBubble(t, func(t *testing.T) {
+		hang := func(_ int64, _ net.Conn, r *bufio.Reader, _ *http.Request) bool {
+			io.Copy(io.Discard, r) // until the gateway gives up
+			return false
 		}
-	}
+		e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxFails, r.Timeout = 1, 100*time.Millisecond }, newScript(t, hang).url)
+		for i, up := range []bool{true, false} {
+			e.Want(e.Send("GET", "/x", e.PutKey(nil), nil), 504, "gateway_timeout")
+			if got := upstream(e, 0); got.Up != up {
+				t.Errorf("after the timeouts of %d callers: %+v, want Up to be %v", i+1, got, up)
+			}
+		}
+	})
 }
 
 // TestUpstreams_LeftOutOnesAreTheLastResort: what is left out is asked where the request has failed at all others.
@@ -431,40 +429,38 @@ func TestUpstreams_RepeatOnceAtMost(t *testing.T) {
 
 // TestUpstreams_TimeIsNotWaitedTwice: a GET that got no response in time is not sent to the next.
 func TestUpstreams_TimeIsNotWaitedTwice(t *testing.T) {
-	t.Parallel()
-	hang := func(_ int64, conn net.Conn, r *bufio.Reader, _ *http.Request) bool {
-		io.Copy(io.Discard, r) // until it is closed
-		return false
-	}
-	a, b := newScript(t, hang), newScript(t, hang)
-	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.Timeout = 100 * time.Millisecond }, a.url, b.url)
-	e.Want(e.Do("GET", "/x", ""), 504, "gateway_timeout")
-	if n := a.requests.Load() + b.requests.Load(); n != 1 {
-		t.Errorf("upstreams saw %d requests, want 1", n)
-	}
-	if got := upstream(e, 0); got.TimedOut != 1 {
-		t.Errorf("counts %+v", got)
-	}
+	apitest.InBubble(t, func(t *testing.T) {
+		hang := func(_ int64, conn net.Conn, r *bufio.Reader, _ *http.Request) bool {
+			io.Copy(io.Discard, r) // until it is closed
+			return false
+		}
+		a, b := newScript(t, hang), newScript(t, hang)
+		e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.Timeout = 100 * time.Millisecond }, a.url, b.url)
+		began := time.Now()
+		e.Want(e.Do("GET", "/x", ""), 504, "gateway_timeout")
+		apitest.WantElapsed(t, began, 100*time.Millisecond)
+		if n := a.requests.Load() + b.requests.Load(); n != 1 {
+			t.Errorf("upstreams saw %d requests, want 1", n)
+		}
+		if got := upstream(e, 0); got.TimedOut != 1 {
+			t.Errorf("counts %+v", got)
+		}
+	})
 }
 
 func TestUpstreams_ConnectTimeout(t *testing.T) {
-	t.Parallel()
-	// A listener whose queue is full takes no connection: the kernel drops what comes.
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
-	tlsOnly := "https://" + ln.Addr().String() // takes connections and never says a word
-	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.ConnectTimeout, r.Retries = 100*time.Millisecond, -1 }, tlsOnly)
-	e.Want(e.Do("POST", "/x", "body"), 504, "gateway_timeout")
+	apitest.InBubble(t, func(t *testing.T) {
+		tlsOnly := "https://" + apitest.Listen(t).Addr().String() // takes connections and never says a word
+		e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.ConnectTimeout, r.Retries = 100*time.Millisecond, -1 }, tlsOnly)
+		began := time.Now()
+		e.Want(e.Do("POST", "/x", "body"), 504, "gateway_timeout")
+		apitest.WantElapsed(t, began, 100*time.Millisecond)
+	})
 }
 
 func TestUpstreams_BadBehaviour(t *testing.T) {
-	t.Parallel()
 	for _, tt := range authtest.UpstreamFaults() {
-		t.Run(tt.Name, func(t *testing.T) {
-			t.Parallel()
+		t.Run(tt.Name, apitest.BubbledIf(tt.Then != nil, func(t *testing.T) {
 			s := newScript(t, func(_ int64, conn net.Conn, _ *bufio.Reader, _ *http.Request) bool {
 				tt.Answer(conn)
 				return false
@@ -475,6 +471,7 @@ func TestUpstreams_BadBehaviour(t *testing.T) {
 					r.Timeout, r.IdleTimeout = 300*time.Millisecond, 300*time.Millisecond
 				}
 			}, s.url)
+			began := time.Now()
 			resp, err := e.Client.Get("http://" + e.Addr + "/x")
 			if err != nil {
 				t.Fatal(err)
@@ -487,6 +484,9 @@ func TestUpstreams_BadBehaviour(t *testing.T) {
 			got := apitest.Answer{Status: resp.StatusCode, Header: resp.Header, Body: string(body)}
 			e.Want(got, tt.Status, tt.Code)
 			apitest.WantHeaders(t, got)
+			if tt.Code == "gateway_timeout" {
+				apitest.WantElapsed(t, began, 300*time.Millisecond)
+			}
 			if tt.Body != "" && got.Body != tt.Body {
 				t.Errorf("body %q", got.Body)
 			}
@@ -502,7 +502,7 @@ func TestUpstreams_BadBehaviour(t *testing.T) {
 			if tt.Broken && counts.Broken != 1 {
 				t.Errorf("counts %+v, want one broken answer", counts)
 			}
-		})
+		}))
 	}
 }
 
@@ -537,13 +537,16 @@ func TestUpstreams_Authorities(t *testing.T) {
 
 // Each upstream drops the request after two thirds of the timeout. The second one must not get the whole timeout again.
 func TestUpstreams_RetriesShareTheTimeout(t *testing.T) {
-	t.Parallel()
-	drop := func(_ int64, conn net.Conn, r *bufio.Reader, _ *http.Request) bool {
-		conn.SetReadDeadline(time.Now().Add(400 * time.Millisecond))
-		r.ReadByte()
-		return false
-	}
-	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.Timeout = 600 * time.Millisecond },
-		newScript(t, drop).url, newScript(t, drop).url, newScript(t, drop).url)
-	e.Want(e.Do("GET", "/x", ""), 504, "gateway_timeout")
+	apitest.InBubble(t, func(t *testing.T) {
+		drop := func(_ int64, conn net.Conn, r *bufio.Reader, _ *http.Request) bool {
+			conn.SetReadDeadline(time.Now().Add(400 * time.Millisecond))
+			r.ReadByte()
+			return false
+		}
+		e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.Timeout = 600 * time.Millisecond },
+			newScript(t, drop).url, newScript(t, drop).url, newScript(t, drop).url)
+		began := time.Now()
+		e.Want(e.Do("GET", "/x", ""), 504, "gateway_timeout")
+		apitest.WantElapsed(t, began, 600*time.Millisecond)
+	})
 }

@@ -19,12 +19,11 @@ func randomRule(r *rand.Rand, limit int64) limiter.Rule {
 	return rules[r.IntN(len(rules))]
 }
 
-// The clock stands still. Requests to /other first use up different parts of the limits.
+// The clock stands still. Requests to /other first use up different parts of the limits. In a bubble, no draw from a quota
+// can miss its deadline.
 func TestHeaders_RemainingCountsFurtherRequests(t *testing.T) {
-	t.Parallel()
 	for seed := range uint64(60) {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			t.Parallel()
+		t.Run(fmt.Sprint("seed ", seed), apitest.Bubbled(func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 0))
 			routeCost := r.Int64N(4)
 			costs := map[string]int64{"100": 1} // by X-RateLimit-Limit; 100 bounds free requests if the key has only a quota
@@ -78,6 +77,6 @@ func TestHeaders_RemainingCountsFurtherRequests(t *testing.T) {
 					t.Fatalf("response %d shows %d units at a cost of %d, want room for %d requests: %s", i, remaining, cost, passed, apitest.Left(t, a))
 				}
 			}
-		})
+		}))
 	}
 }

@@ -1,10 +1,13 @@
 // Package testhook lets the tests of the packages below authapi reach the parts of a running server.
 //
 // Those tests cannot use an export_test.go of package authapi, and what authapi exports is promised to programs. So authapi sets
-// [Inspect] when it is initialized, and reads [PasswordFloor]. No other code of the product uses this package.
+// [Inspect] when it is initialized, and reads [PasswordFloor]. The gateway calls [Dial].
+// No other code of the product uses this package.
 package testhook
 
 import (
+	"context"
+	"net"
 	"time"
 
 	"github.com/valyala/fasthttp"
@@ -41,4 +44,9 @@ var (
 	// PasswordFloor is the lowest cost of password hashes. The zero value means the safe default. Only tests lower it, before they
 	// start a server: they would take minutes otherwise.
 	PasswordFloor password.Argon2Config
+
+	// Dial connects the gateway to an upstream. Only tests replace it, before they start a server: a fake clock needs a network in memory.
+	Dial = func(ctx context.Context, d *net.Dialer, address string) (net.Conn, error) {
+		return d.DialContext(ctx, "tcp", address)
+	}
 )
