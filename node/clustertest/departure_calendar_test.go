@@ -26,7 +26,7 @@ func TestCalendar_OutlivesTheMachines_Long(t *testing.T) {
 	ofLevel := nodetest.WithOptions(func(int) []node.Option { return []node.Option{node.WithLevel(level)} })
 	c := nodetest.Start(t, 3, ofLevel, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Monthly(i, cfg)
-		cfg.Limits.Lease = node.Duration(max(4*time.Second, nodetest.ShortLease))
+		cfg.Limits.Lease = node.Duration(nodetest.ShortLease)
 		farAway := int64((time.Now().Day()+14)%28 + 1)
 		cfg.Limits.Anonymous = node.RuleConfig{Limit: 300, Window: node.WindowMonth, AnchorDay: farAway, Algorithm: "fixed_window"}
 	}))
@@ -92,7 +92,7 @@ func TestTokenBucket_FullAfterAReplacement_Long(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Monthly(i, cfg)
-		cfg.Limits.Lease = node.Duration(max(4*time.Second, nodetest.ShortLease))
+		cfg.Limits.Lease = node.Duration(nodetest.ShortLease)
 		cfg.Limits.Anonymous = node.RuleConfig{Limit: 1, Window: node.Duration(24 * time.Hour), Algorithm: "token_bucket", Burst: 1}
 	}))
 	clients := 0

@@ -38,6 +38,8 @@ const (
 	Timeout = 2 * time.Minute
 	// Stall is how long a busy machine may keep the test's process from running. Add it to every upper bound of a measured time.
 	Stall = 3 * time.Second
+	// RaftTimeout is the heartbeat and election time-out of all nodes. With the product's default, a short stall would cause an election.
+	RaftTimeout = Stall
 	// Failover bounds the time without a leader. A follower misses the leader after three time-outs at most, and a split vote
 	// costs two more.
 	Failover = 5*RaftTimeout + Stall

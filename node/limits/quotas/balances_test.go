@@ -71,11 +71,9 @@ func TestBalances_OnThreeNodes_Long(t *testing.T) {
 	s.post(1, settle, object{"cost": 940}, 200)
 	leader := s.Leader()
 	s.Stop(leader)
-	// With the race detector's longer time-outs, an election can outlast a request and the horizon.
-	if node.Duration(nodetest.RaftTimeout) > node.DefaultConfig().Raft.ElectionTimeout {
-		s.Leader()
-		s.WaitReady()
-	}
+	// With the long time-outs of tests, an election can outlast a request and the horizon.
+	s.Leader()
+	s.WaitReady()
 	s.post((leader+1)%3, settle, object{"cost": 940}, 200)
 	// The stopped member has served 10 requests, and may not have reported them yet.
 	var partial prepaid.Balance
