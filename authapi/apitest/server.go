@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -96,9 +97,20 @@ func Start(t *testing.T, change func(*authapi.Config)) *API {
 			t.Error("the fake limiter has counted a quota, which no node does in that way: call apitest.UseLog")
 		}
 	})
+	awaitIssuers(t, srv)
 	return &API{T: t, Server: srv, Cluster: cluster, Limits: limits, Clock: clock, now: now, limits: cfg.Limits, Addr: ln.Addr().String(),
 		Client: &http.Client{Transport: transport, Timeout: Timeout,
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}}
+}
+
+// awaitIssuers waits for the first fetch from each issuer on loopback. A request would wait for it only briefly, and a stall can
+// take longer.
+func awaitIssuers(t *testing.T, srv *authapi.Server) {
+	t.Helper()
+	pending := func(c authapi.IssuerCount) bool {
+		return strings.HasPrefix(c.Issuer, "http://127.0.0.1:") && c.Keys == 0 && c.Fetches == 0
+	}
+	Eventually(t, "the first fetch of each issuer's keys", func() bool { return !slices.ContainsFunc(srv.Issuers(), pending) })
 }
 
 // StartRealTime is [Start] for a server without a Clock, as on a node. A fake clock would hide where a request's time comes

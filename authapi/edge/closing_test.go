@@ -13,6 +13,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/limiter/longtest"
 )
 
 func TestUnusedConnection_ClosesSilently(t *testing.T) {
@@ -79,6 +80,16 @@ func (w *wire) upload(head string, mebibytes int, chunked bool) (sent int, err e
 
 func TestRefusedUpload_GetsItsResponse(t *testing.T) {
 	t.Parallel()
+	refuseUploads(t, 2*time.Second) // the server waits so long for more of a refused body, and a stall is longer
+}
+
+func TestRefusedUpload_GetsItsResponse_Long(t *testing.T) {
+	longtest.Skip(t)
+	refuseUploads(t, apitest.ServerTimeout)
+}
+
+// refuseUploads sends large bodies before it reads. An upload may break only if it has taken longer than mayBreakAfter.
+func refuseUploads(t *testing.T, mayBreakAfter time.Duration) {
 	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) { t.Error("the upstream was called") }, func(c *authapi.Config, r *authapi.Route) {
 		r.MaxBodyBytes = 100 << 20
 		c.Limit.APIKey = apitest.Rule(0)
@@ -94,9 +105,11 @@ func TestRefusedUpload_GetsItsResponse(t *testing.T) {
 		{"POST /api/v1/events HTTP/1.1", 30, true, 401},
 		{"POST /api/v1/auth/login HTTP/1.1", 30, false, 413},
 	} {
-		w := dialWire(e)
+		w, began := dialWire(e), time.Now()
 		if sent, err := w.upload(c.head, c.mebibytes, c.chunked); err != nil {
-			t.Errorf("want %d: after %d of %d MiB: %v", c.want, sent, c.mebibytes, err)
+			if time.Since(began) <= mayBreakAfter {
+				t.Errorf("want %d: after %d of %d MiB: %v", c.want, sent, c.mebibytes, err)
+			}
 			continue
 		}
 		if resp, err := http.ReadResponse(bufio.NewReader(w.conn), nil); err != nil || resp.StatusCode != c.want {

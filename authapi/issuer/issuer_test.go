@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -23,6 +24,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 
 	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/limiter/longtest"
 )
 
 type m = issuertest.M
@@ -45,6 +47,9 @@ func open(t testing.TB, dir string, list ...Settings) *fixture {
 	f := &fixture{New(Config{Own: "sluice", Dir: dir}), t, time.Now()}
 	t.Cleanup(f.Close)
 	f.Configure(list)
+	// A request would wait for the first fetch only briefly, and a stall can take longer.
+	pending := func(c Count) bool { return c.Keys == 0 && c.Fetches == 0 }
+	longtest.WaitUntil(t, time.Minute, "the first fetch of each issuer's keys", func() bool { return !slices.ContainsFunc(f.Counts(), pending) })
 	return f
 }
 
@@ -341,8 +346,8 @@ func TestIntrospection_ProlongsOnlyInAnOutage(t *testing.T) {
 func TestIntrospection_IsBounded(t *testing.T) {
 	t.Parallel()
 	i := issuertest.Start(t, issuertest.Okta)
-	i.Hangs.Store(true)
 	f, cache := open(t, "", settingsOf(i)), map[[32]byte]int{}
+	i.Hangs.Store(true)
 	for n := range 3 * maxQuestions {
 		f.AskLater([]byte("op_x"), [32]byte{byte(n)}, f.at)
 		putBounded(cache, [32]byte{byte(n)}, n, 10)

@@ -349,7 +349,7 @@ func TestOAuth_ProviderFails(t *testing.T) {
 			var log lockedLog
 			x := apitest.StartOAuth(t, func(cfg *authapi.Config) {
 				if c.status == 504 {
-					cfg.OAuth.Timeout = 2 * time.Second
+					cfg.OAuth.Timeout = 4 * time.Second // a stall must not make an earlier step late
 				}
 				cfg.Logger = slog.New(slog.NewJSONHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 			}).Ready("google")
