@@ -5,13 +5,25 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node/nodetest"
 )
+
+// held is how long a request waits for the start at most.
+const held = 2 * time.Second
 
 // Requests that come straight to a node that was just started wait until it can answer them. Probes do not.
 func TestStart_HoldsRequests(t *testing.T) {
 	t.Parallel()
-	const held = 2 * time.Second // at most
+	holdRequests(t, held+nodetest.Stall)
+}
+
+func TestStart_HoldsNoProbe_Long(t *testing.T) {
+	longtest.Skip(t)
+	holdRequests(t, held)
+}
+
+func holdRequests(t *testing.T, probesWithin time.Duration) {
 	disks := make(nodetest.Disks, 3)
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Generous), nodetest.WithOptions(disks.Options))
 	p := nodetest.SignUp(t, c.Members[0], "anna")
@@ -53,8 +65,8 @@ func TestStart_HoldsRequests(t *testing.T) {
 		t.Errorf("/readyz of a node that is not ready: %d %s", status, text)
 	}
 	nodetest.Send(t, "OPTIONS", url+"/", "", nil)
-	if took := time.Since(began); took >= held {
-		t.Errorf("probes took %s", took)
+	if took := time.Since(began); took >= probesWithin {
+		t.Errorf("probes took %s, want less than %s", took, probesWithin)
 	}
 	unblock()
 	untilReady()

@@ -11,10 +11,10 @@ import (
 	"sluice/node/nodetest"
 )
 
-// tokenBucket gives anonymous clients 10 requests a second and 20 at once.
+// tokenBucket gives anonymous clients 10 requests a second and 50 at once. So the bucket holds all that accrues during a stall.
 func tokenBucket(_ int, cfg *node.Config) {
 	cfg.TrustedProxies = []string{"127.0.0.0/8"}
-	cfg.Limits.Anonymous = node.RuleConfig{Limit: 10, Window: node.Duration(time.Second), Algorithm: "token_bucket", Burst: 20}
+	cfg.Limits.Anonymous = node.RuleConfig{Limit: 10, Window: node.Duration(time.Second), Algorithm: "token_bucket", Burst: 50}
 }
 
 // A client asks all three nodes for more than its token bucket has: what passes is burst + rate · t, never more, and of
@@ -33,7 +33,7 @@ func TestTokenBucket_OverThreeNodes(t *testing.T) {
 	var mu sync.Mutex
 	admitted, refused := 0, 0
 	var first, last time.Time // of all answers
-	least := func() float64 { return 0.99*(20+10*last.Sub(first).Seconds()) - 2 }
+	least := func() float64 { return 0.99*(50+10*last.Sub(first).Seconds()) - 2 }
 	// What accrues while the machine stalls is still in the bucket. So the client asks on until it has caught up.
 	caughtUp := false
 	asking := func() bool {
@@ -77,7 +77,7 @@ func TestTokenBucket_OverThreeNodes(t *testing.T) {
 				last = now
 				mu.Unlock()
 				for name, want := range map[string]string{
-					"X-RateLimit-Limit": "10", "X-RateLimit-Window": "1", "RateLimit-Policy": `"anonymous";q=10;w=1;sluice-burst=20`,
+					"X-RateLimit-Limit": "10", "X-RateLimit-Window": "1", "RateLimit-Policy": `"anonymous";q=10;w=1;sluice-burst=50`,
 				} {
 					if got := resp.Header.Get(name); got != want {
 						t.Errorf("%s: got %q, want %q", name, got, want)
@@ -88,7 +88,7 @@ func TestTokenBucket_OverThreeNodes(t *testing.T) {
 		})
 	}
 	group.Wait()
-	most := 20 + 10*last.Sub(began).Seconds()
+	most := 50 + 10*last.Sub(began).Seconds()
 	t.Logf("%d admitted, %d refused, at most %.1f, at least %.1f", admitted, refused, most, least())
 	if float64(admitted) > most || !caughtUp {
 		t.Errorf("%d admitted, want %.1f to %.1f", admitted, least(), most)

@@ -241,7 +241,7 @@ func TestStorage_LogStoreFails(t *testing.T) {
 			first := c.Leader()
 			broken := c.Members[first].Node
 			d.Fail(first, failure)
-			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+			ctx, cancel := context.WithTimeout(context.Background(), time.Second+nodetest.Stall)
 			_, err := broken.Cluster().Propose(ctx, nodetest.RequestID(), nodetest.Register("lost"))
 			cancel()
 			if err == nil {

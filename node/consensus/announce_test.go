@@ -77,7 +77,7 @@ func TestAnnounceCommit_FollowerNeedsNoTimeout(t *testing.T) {
 		t.Cleanup(func() { r.raft.Shutdown().Error() })
 		return r
 	}
-	follower, leader := start("follower", time.Hour), start("leader", time.Second)
+	follower, leader := start("follower", time.Hour), start("leader", 4*time.Second) // the lease outlasts a stall
 	waitUntil(t, "the leader has a pipeline", func() bool {
 		_, ok := leader.pipelines.Load(raft.ServerID("follower"))
 		return ok

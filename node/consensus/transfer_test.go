@@ -13,25 +13,25 @@ func TestConsensus_EndsStuckTransfer(t *testing.T) {
 	t.Parallel()
 	var ended error
 	term := uint64(1)
-	r := &Raft{maxTransfer: 50 * time.Millisecond, end: func(err error) { ended = err }}
+	r := &Raft{maxTransfer: time.Minute, end: func(err error) { ended = err }}
 	busy := func() { r.noteTransfer(raft.ErrLeadershipTransferInProgress, term) }
 	busy()
-	r.transfers.since.Add(-int64(time.Second)) // as if a second had passed
+	r.transfers.since.Add(-int64(time.Hour)) // as if an hour had passed
 	r.noteTransfer(nil, term)
 	busy()
-	r.transfers.since.Add(-int64(time.Second))
+	r.transfers.since.Add(-int64(time.Hour))
 	r.noteTransfer(raft.ErrNotLeader, term)
 	busy()
-	r.transfers.since.Add(-int64(time.Second))
+	r.transfers.since.Add(-int64(time.Hour))
 	term++ // the node leads again, and has committed nothing yet
 	busy()
 	if ended != nil {
 		t.Fatalf("ended by transfers that ended: %v", ended)
 	}
-	r.transfers.since.Add(-int64(time.Second))
+	r.transfers.since.Add(-int64(time.Hour))
 	r.noteTransfer(errors.New("no answer in time"), term)
 	busy()
 	if !errors.Is(ended, errTransferStuck) {
-		t.Errorf("a transfer for a second: %v", ended)
+		t.Errorf("a transfer for an hour: %v", ended)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node/peer"
 	"sluice/node/secret"
 )
@@ -20,10 +21,25 @@ func mutePort(t *testing.T) *net.TCPListener {
 	return port
 }
 
+const (
+	rejoinWithin = 5 * time.Second
+	stall        = 3 * time.Second // nodetest.Stall; that package imports this one
+)
+
 // After a one-way partition, a lost member may still see the others, so it does not search for them. They must find it, even if an
 // attempt has just failed and other lost members keep them waiting.
 func TestRejoin_FindsAMemberThatDoesNotSearch(t *testing.T) {
 	t.Parallel()
+	findLostMember(t, rejoinWithin+stall)
+}
+
+// The same without room for a stall.
+func TestRejoin_FindsAMemberThatDoesNotSearch_Long(t *testing.T) {
+	longtest.Skip(t)
+	findLostMember(t, rejoinWithin)
+}
+
+func findLostMember(t *testing.T, within time.Duration) {
 	noMembers := func() []peer.Addr { return nil }
 	seen, lost := gossiper(t, "clu_1", 1, noMembers), gossiper(t, "", 1, noMembers)
 	members := []peer.Addr{{ID: seen.self, Gossip: seen.address}, {ID: lost.self, Gossip: lost.address}}
@@ -38,7 +54,6 @@ func TestRejoin_FindsAMemberThatDoesNotSearch(t *testing.T) {
 	}
 	back := time.Now()
 	eventually(t, "the member is seen", func() bool { return g.IsAlive(lost.self) })
-	const within = 5 * time.Second // with room for a busy machine
 	if took := time.Since(back); took > within {
 		t.Errorf("the member is seen after %s, want %s at most", took, within)
 	}

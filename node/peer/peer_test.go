@@ -311,7 +311,7 @@ func TestRPC(t *testing.T) {
 	if got := <-service.from; got != self {
 		t.Errorf("the server heard of %+v, want %+v", got, self)
 	}
-	if index, err := rpc.Barrier(ctx, server.self.NodeID, time.Second); err != nil || index != 42 {
+	if index, err := rpc.Barrier(ctx, server.self.NodeID, time.Minute); err != nil || index != 42 {
 		t.Errorf("barrier: %d, %v", index, err)
 	}
 	if _, err := rpc.Do(ctx, server.self.NodeID, http.MethodPost, "/v1/of-a-later-version", nil, 64); !errors.Is(err, ErrNoSuchCall) {

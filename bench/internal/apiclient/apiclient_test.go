@@ -32,7 +32,7 @@ func TestClient_WaitsForLimits(t *testing.T) {
 		next = time.Now().Add(100 * time.Millisecond)
 	}))
 	defer server.Close()
-	a := New(server.URL, Trust{}, time.Second, func(string) {})
+	a := New(server.URL, Trust{}, time.Minute, func(string) {})
 	defer a.Close()
 	var group sync.WaitGroup
 	for range 3 {

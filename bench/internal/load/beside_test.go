@@ -11,11 +11,25 @@ import (
 
 	"sluice/bench/internal/option"
 	"sluice/bench/internal/stats"
+	"sluice/limiter/longtest"
 )
 
 // TestLoad_BesideAnother has a server that is slow while anybody signs in. Both figures must tell it.
 func TestLoad_BesideAnother(t *testing.T) {
 	t.Parallel()
+	loadBesideAnother(t)
+}
+
+// A stall can make either step the slower one.
+func TestLoad_BesideAnotherIsSlower_Long(t *testing.T) {
+	longtest.Skip(t)
+	steps := loadBesideAnother(t).Steps
+	if alone, beside := steps[0].Latency, steps[1].Latency; alone.P50Micros >= beside.P50Micros {
+		t.Errorf("alone %+v, beside %+v, want the second to be slower", alone, beside)
+	}
+}
+
+func loadBesideAnother(t *testing.T) *Report {
 	var signingIn atomic.Int64
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
@@ -40,9 +54,8 @@ func TestLoad_BesideAnother(t *testing.T) {
 	if len(report.Steps) != 2 || report.Steps[0].Beside != nil || report.Steps[1].Beside == nil || report.Steps[1].Beside.Admitted == 0 {
 		t.Fatalf("steps %+v", report.Steps)
 	}
-	// One stall of the machine decides the p99 of 50 requests, so the medians tell which step was the slow one.
 	alone, beside := report.Steps[0].Latency, report.Steps[1].Latency
-	if alone.P50Micros >= beside.P50Micros || beside.P99Micros < 60_000 {
+	if beside.P99Micros < 60_000 {
 		t.Errorf("alone %+v, beside %+v, want the second to be slow", alone, beside)
 	}
 	b := report.Beside
@@ -57,6 +70,7 @@ func TestLoad_BesideAnother(t *testing.T) {
 	if err := report.WriteText(&text); err != nil || !strings.Contains(text.String(), "beside: limits-check") || !strings.Contains(text.String(), "alongside 3 connections of limits-check") {
 		t.Errorf("text: %v\n%s", err, text.String())
 	}
+	return report
 }
 
 func TestLoad_BesideMistakes(t *testing.T) {

@@ -21,6 +21,7 @@ import (
 	"sluice/bench/internal/apiclient"
 	"sluice/bench/internal/option"
 	"sluice/bench/internal/wire"
+	"sluice/limiter/longtest"
 )
 
 // freezing answers at once, but for a time in which it answers nothing.
@@ -45,10 +46,10 @@ func (f *freezing) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Length", "0")
 }
 
-// TestLoad_CountsWaitingBeforeSending has a server that stands still for half a second. A client that waits for it and
+// TestLoad_CountsWaitingBeforeSending_Long has a server that stands still for half a second. A client that waits for it and
 // then goes on would see one slow answer for each connection; the requests that were meant for that time have waited too.
-func TestLoad_CountsWaitingBeforeSending(t *testing.T) {
-	t.Parallel()
+func TestLoad_CountsWaitingBeforeSending_Long(t *testing.T) {
+	longtest.Skip(t) // a stall of this process would hide that of the server
 	server := httptest.NewServer(&freezing{from: 400 * time.Millisecond, length: 500 * time.Millisecond})
 	defer server.Close()
 	report, err := Load{
@@ -202,14 +203,14 @@ func TestLoad_EndsWithItsContext(t *testing.T) {
 	}
 }
 
-// TestLoad_TellsATargetThatWentAway has two targets, of which one ends in the middle.
+// TestLoad_TellsATargetThatWentAway has two targets, of which one ends in the middle. The run outlasts a stall.
 func TestLoad_TellsATargetThatWentAway(t *testing.T) {
 	t.Parallel()
 	stays, goes := httptest.NewServer(&freezing{}), httptest.NewServer(&freezing{})
 	defer stays.Close()
 	var once sync.Once
 	report, err := Load{
-		Targets: []string{stays.URL, goes.URL}, Scenario: "verify-key", APIKeys: []string{"sk_test_x"}, Rates: []float64{50}, Duration: 2 * time.Second, Warmup: -1, Concurrency: 4,
+		Targets: []string{stays.URL, goes.URL}, Scenario: "verify-key", APIKeys: []string{"sk_test_x"}, Rates: []float64{50}, Duration: 6 * time.Second, Warmup: -1, Concurrency: 4,
 		Progress: func(p Progress) {
 			if p.Second != nil {
 				once.Do(func() { goes.CloseClientConnections(); goes.Close() })

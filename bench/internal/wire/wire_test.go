@@ -107,7 +107,11 @@ func TestConn_Failures(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		l := NewConn(e, 50*time.Millisecond)
+		timeout := time.Minute
+		if kind == KindTimeout {
+			timeout = 50 * time.Millisecond
+		}
+		l := NewConn(e, timeout)
 		_, err = l.Exchange([]byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"))
 		var wrong *Error
 		if !errors.As(err, &wrong) || wrong.Kind != kind {

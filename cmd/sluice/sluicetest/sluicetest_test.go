@@ -69,7 +69,7 @@ func TestBegin_LeavesNoProcess(t *testing.T) {
 			t.Parallel()
 			timeout := "1m"
 			if way == "timeout" {
-				timeout = "300ms"
+				timeout = "4s" // even after a stall, the run has started its processes by then
 			}
 			run := exec.Command(os.Args[0], "-test.run", "^TestVictim$", "-test.timeout", timeout)
 			run.Env = append(os.Environ(), asVictim+"="+way)

@@ -20,6 +20,7 @@ import (
 
 	"sluice/cmd/sluice/sluicetest"
 	"sluice/limiter/longtest"
+	"sluice/node/nodetest"
 )
 
 // binary is the program under test, built once.
@@ -378,12 +379,12 @@ func eventually(t *testing.T, within time.Duration, what string, check func() er
 	longtest.WaitFor(t, within, what, check)
 }
 
-// roomInMinute waits for the next minute where less than need is left of this one, for tests that count what fits into
-// one window.
+// roomInMinute waits for the next minute, unless this one has room for need and a stall. It is for tests that count what fits
+// into one window.
 func roomInMinute(t *testing.T, need time.Duration) {
 	t.Helper()
 	now := time.Now()
-	if left := now.Truncate(time.Minute).Add(time.Minute).Sub(now); left < need {
+	if left := now.Truncate(time.Minute).Add(time.Minute).Sub(now); left < need+nodetest.Stall {
 		t.Logf("waiting %v for the next minute", left.Round(time.Millisecond))
 		<-time.After(left)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"sluice/limiter/longtest"
+	"sluice/node/nodetest"
 )
 
 // failover is how long the cluster may refuse writes after it lost a node.
@@ -23,6 +24,16 @@ var wide = []string{"SLUICE_LIMITS__USER__LIMIT=100000000", "SLUICE_LIMITS__API_
 // soon, and the node comes back by its file alone.
 func TestKill_OneNode(t *testing.T) {
 	t.Parallel()
+	killEachNode(t, failover+nodetest.Stall)
+}
+
+// The same without room for a stall.
+func TestKill_OneNode_Long(t *testing.T) {
+	longtest.Skip(t)
+	killEachNode(t, failover)
+}
+
+func killEachNode(t *testing.T, within time.Duration) {
 	c := startCluster(t, options{variables: wide})
 	a := register(t, c.urls[0])
 	key := a.newKey(t, c.urls[0], 0, "triggers:read")
@@ -50,7 +61,7 @@ func TestKill_OneNode(t *testing.T) {
 		c.kill(t, node)
 		killed := time.Now()
 		var made string
-		eventually(t, failover, "a write succeeds", func() error {
+		eventually(t, within, "a write succeeds", func() error {
 			res, err := send(others[0], request{method: "POST", path: "/api/v1/organizations", token: a.token, address: a.address,
 				body: map[string]any{"name": unique("after")}, header: map[string]string{"Idempotency-Key": fmt.Sprintf("kill-%d", node)}})
 			if err != nil {
@@ -73,7 +84,7 @@ func TestKill_OneNode(t *testing.T) {
 		c.waitReadyz(t, node, 2*readyWithin)
 		t.Logf("back after %v", time.Since(killed).Round(time.Millisecond))
 		// It has caught up: what was written without it is there, and so is what was there before.
-		eventually(t, failover, "the node has caught up", func() error {
+		eventually(t, within, "the node has caught up", func() error {
 			res, err := send(c.urls[node-1], request{path: "/api/v1/organizations/" + made, token: a.token, address: a.address})
 			if err != nil {
 				return err

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"sluice/limiter/longtest"
+	"sluice/node/nodetest"
 )
 
 // Spreads of requests over nodes.
@@ -28,12 +29,22 @@ const (
 )
 
 func TestLimit_KeyIsNeverExceeded(t *testing.T) {
+	attackKey(t, nodetest.Stall)
+}
+
+// The same without room for a stall.
+func TestLimit_KeyIsNeverExceeded_Long(t *testing.T) {
+	longtest.Skip(t)
+	attackKey(t, 0)
+}
+
+func attackKey(t *testing.T, stall time.Duration) {
 	c := sharedCluster(t)
 	for _, spread := range spreads {
 		t.Run(spread.name, func(t *testing.T) {
 			a := register(t, c.urls[0])
 			key := a.newKey(t, c.urls[1], 0, "triggers:read")
-			attack(t, c, request{path: "/api/v1/triggers", key: key.secret, address: a.address}, spread.pick, 100, 99)
+			attack(t, c, request{path: "/api/v1/triggers", key: key.secret, address: a.address}, spread.pick, 100, 99, stall)
 		})
 	}
 }
@@ -43,7 +54,7 @@ func TestLimit_AddressIsNeverExceeded_Long(t *testing.T) {
 	c := sharedCluster(t)
 	for _, spread := range spreads {
 		t.Run(spread.name, func(t *testing.T) {
-			attack(t, c, request{path: "/api/v1/triggers", address: newAddress()}, spread.pick, 10, 10)
+			attack(t, c, request{path: "/api/v1/triggers", address: newAddress()}, spread.pick, 10, 10, 0)
 		})
 	}
 }
@@ -77,8 +88,8 @@ func (c *tally) admitted() int {
 }
 
 // attack sends the crowd and then asks for a second more: never more than limit may pass in the window, and at least
-// least must in the end.
-func attack(t *testing.T, c *cluster, r request, pick func(i, nodes int) int, limit, least int) {
+// least must in the end. While fewer have passed, it asks for up to stall longer.
+func attack(t *testing.T, c *cluster, r request, pick func(i, nodes int) int, limit, least int, stall time.Duration) {
 	t.Helper()
 	roomInMinute(t, windowRoom)
 	window := time.Now().Truncate(time.Minute)
@@ -99,7 +110,9 @@ func attack(t *testing.T, c *cluster, r request, pick func(i, nodes int) int, li
 	begun := time.Now()
 	all.Wait()
 	took, atOnce := time.Since(begun), count.admitted()
-	for more, i := time.Now().Add(time.Second), 0; time.Now().Before(more); i++ {
+	more := time.Now().Add(time.Second)
+	catchingUp := func() bool { return count.admitted() < least && time.Since(more) < stall }
+	for i := 0; time.Now().Before(more) || catchingUp(); i++ {
 		count.add(send(c.urls[i%len(c.urls)], r))
 	}
 	got := count.admitted()

@@ -13,6 +13,7 @@ import (
 
 	"sluice/cmd/sluice/sluicetest"
 	"sluice/limiter/longtest"
+	"sluice/node/nodetest"
 )
 
 // TestLimit_SurvivesKill_Long spends half of a key's limit, kills a node and starts it again within the same window: what it
@@ -65,6 +66,16 @@ func TestLimit_SurvivesKill_Long(t *testing.T) {
 // the request, and ends well; the others never notice.
 func TestDrain(t *testing.T) {
 	t.Parallel()
+	drainLeader(t, failover+nodetest.Stall)
+}
+
+// The same without room for a stall.
+func TestDrain_Long(t *testing.T) {
+	longtest.Skip(t)
+	drainLeader(t, failover)
+}
+
+func drainLeader(t *testing.T, within time.Duration) {
 	c := startCluster(t, options{variables: wide})
 	a := register(t, c.urls[0])
 	key := a.newKey(t, c.urls[0], 0, "triggers:read", "triggers:write")
@@ -116,7 +127,7 @@ func TestDrain(t *testing.T) {
 		t.Errorf("the request in flight: %v", err)
 	}
 	other := c.urls[node%len(c.urls)]
-	eventually(t, failover, "a write succeeds", func() error {
+	eventually(t, within, "a write succeeds", func() error {
 		res, err := send(other, request{method: "POST", path: "/api/v1/organizations", token: a.token, address: a.address, body: map[string]any{"name": "after"}})
 		if err != nil || res.status != http.StatusCreated {
 			return fmt.Errorf("got %v, %v", res, err)
@@ -226,7 +237,7 @@ func TestJoin_Long(t *testing.T) {
 	fresh := b.newKey(t, c.urls[3], 0, "triggers:read")
 	everywhere(t, c, request{path: "/api/v1/triggers", key: fresh.secret, address: b.address}, http.StatusOK)
 	// The limit is the same with four.
-	attack(t, c, request{path: "/api/v1/triggers", address: newAddress()}, spreads[0].pick, 10, 9)
+	attack(t, c, request{path: "/api/v1/triggers", address: newAddress()}, spreads[0].pick, 10, 9, 0)
 }
 
 // TestHangup changes the log's level of a running node, and adds a provider to sign in with.

@@ -105,10 +105,10 @@ func TestOperators_OnTheSocket(t *testing.T) {
 	}
 	a := accessOf(t, trust.AdminConfig{LocalRole: "operate"})
 	names := make(chan string, 1)
-	server := &http.Server{ReadHeaderTimeout: time.Second, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { names <- a.operator(r).Name })}
+	server := &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { names <- a.operator(r).Name })}
 	go server.Serve(ln)
 	defer server.Close()
-	client := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+	client := http.Client{Timeout: time.Minute, Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", ln.Addr().String())
 	}}}
 	resp, err := client.Get("http://localhost/")

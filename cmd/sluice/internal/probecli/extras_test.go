@@ -1,16 +1,19 @@
 package probecli
 
 import (
+	"bufio"
+	"context"
 	"crypto/rand"
 	"encoding/base64"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
-	"net/http/httptest"
 	"net/netip"
 	"net/url"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"sluice/authapi/requestlog"
@@ -142,23 +145,28 @@ func TestSend_BoundsTheRead(t *testing.T) {
 	for _, sent := range []int{0, 10, 3 * maxBody} {
 		t.Run(fmt.Sprint(sent), func(t *testing.T) {
 			t.Parallel()
-			endless := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				io.WriteString(w, strings.Repeat("a", sent))
-				w.(http.Flusher).Flush()
-				<-r.Context().Done()
-			}))
-			defer endless.Close()
-			r, begun := refusedTrial(t, endless.URL, unauthorized).keyed, time.Now()
-			newSender("key", nil).send(t.Context(), r, "")
-			if took := time.Since(begun); took >= requestTimeout {
-				t.Errorf("the request took %v, want about %v", took, bodyTimeout)
-			}
-			if got, want := len(r.body.text), min(sent, maxBody); got != want {
-				t.Errorf("read %d bytes, want %d", got, want)
-			}
-			if r.Error != "" {
-				t.Errorf("got the error %q, want none for a stream", r.Error)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				client, site := net.Pipe()
+				go func() {
+					defer site.Close()
+					http.ReadRequest(bufio.NewReader(site))
+					io.WriteString(site, "HTTP/1.1 200 OK\r\n\r\n"+strings.Repeat("a", sent))
+					io.Copy(io.Discard, site) // the body never ends
+				}()
+				s := newSender("key", nil)
+				s.transport.(*http.Transport).DialContext = func(context.Context, string, string) (net.Conn, error) { return client, nil }
+				r, begun := refusedTrial(t, "http://a.example", unauthorized).keyed, time.Now()
+				s.send(t.Context(), r, "")
+				if took := time.Since(begun); took > bodyTimeout {
+					t.Errorf("the request took %v, want %v at most", took, bodyTimeout)
+				}
+				if got, want := len(r.body.text), min(sent, maxBody); got != want {
+					t.Errorf("read %d bytes, want %d", got, want)
+				}
+				if r.Error != "" {
+					t.Errorf("got the error %q, want none for a stream", r.Error)
+				}
+			})
 		})
 	}
 }
