@@ -28,9 +28,8 @@ const (
 
 	// checkEvery is how often a waiting request looks at its client, and at the node.
 	checkEvery = 250 * time.Millisecond
-	// longestStep is the most that counts of the time between two readings of the clock. The rest was a pause of this process, and
-	// the node has not had that time to recover.
-	longestStep = 2 * time.Second
+	// longestStep is the longest time between two readings of the clock in a running process: a draw, and a loan.
+	longestStep = 2500 * time.Millisecond
 	// firstPause is the least time between the first two attempts. It doubles up to checkEvery.
 	firstPause = 5 * time.Millisecond
 	// places bounds the waiting requests. One address gets a ninth of them.
@@ -73,6 +72,15 @@ func Undecided(verdicts []limiter.Verdict) error {
 	return err
 }
 
+// runningPart returns what counts of the time between two readings of the clock. If the process has stood still, the node has not had
+// that time to recover.
+func runningPart(step time.Duration) time.Duration {
+	if step > longestStep {
+		return checkEvery
+	}
+	return max(step, 0)
+}
+
 // Room holds the waiting requests of a node. It is safe for concurrent use.
 type Room struct {
 	catchUp func(context.Context) error
@@ -101,7 +109,7 @@ func (r *Room) Review(ready bool) {
 		return
 	}
 	if !r.reviewed.IsZero() {
-		r.unready += min(time.Since(r.reviewed), longestStep)
+		r.unready += runningPart(time.Since(r.reviewed))
 	}
 	r.reviewed = time.Now()
 }
@@ -134,7 +142,7 @@ type Request struct {
 // NewRequest is for a request whose first attempt has failed. bound is how long it waits in all, and took is how long it has taken
 // so far. client identifies its address, and gone reports whether the client has left.
 func NewRequest(bound, took time.Duration, client string, gone func() bool) *Request {
-	return &Request{client: client, gone: gone, bound: bound, waited: min(max(took, 0), longestStep), counted: time.Now(), pause: firstPause}
+	return &Request{client: client, gone: gone, bound: bound, waited: runningPart(took), counted: time.Now(), pause: firstPause}
 }
 
 // Left returns how much longer the request may wait, as of the end of its last Wait.
@@ -145,7 +153,7 @@ func (q *Request) CaughtUp() bool { return q != nil && q.caughtUp }
 
 func (q *Request) countTime() {
 	now := time.Now()
-	q.waited += min(now.Sub(q.counted), longestStep)
+	q.waited += runningPart(now.Sub(q.counted))
 	q.counted = now
 }
 

@@ -79,7 +79,7 @@ func TestWait_MarkNeedsNoLeader(t *testing.T) {
 // The process stands still during the first attempt, and again between two waits.
 func TestWait_APauseDoesNotUseUpTheBound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, q := NewRoom(leaderAt(time.Now())), NewRequest(Longest, time.Minute, "a", stays)
+		r, q := NewRoom(leaderAt(time.Now())), NewRequest(Brief, 3*time.Second, "a", stays)
 		r.Review(false)
 		time.Sleep(time.Minute)
 		r.Review(false)
