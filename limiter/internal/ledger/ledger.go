@@ -169,6 +169,7 @@ func (l *Ledger) decide(
 			c.Cost = min(rule.TotalCost(charges, i), rule.MaxCost)
 		}
 		verdict.Reason = l.report(v, &c, verdict, t, true, w == nil)
+		l.nameMark(verdict, history)
 		if refused {
 			verdict.Remaining = min(verdict.Remaining, charges[i].Cost-1)
 		}
@@ -193,6 +194,14 @@ func (l *Ledger) decide(
 		}
 	}
 	return outcome, false
+}
+
+// nameMark corrects the reason of a verdict if the mark was raised since before was read. report looks for the reason once more, and
+// blames a lack of room if it finds none.
+func (l *Ledger) nameMark(verdict *rule.Verdict, before *clock.History) {
+	if verdict.Outcome == rule.Undecided && verdict.Reason == rule.ReasonRoom && l.History.Load() != before {
+		verdict.Reason = rule.ReasonMark
+	}
 }
 
 // leaveToOthers returns the final outcome of a request. A refusal becomes Undecided if this node only failed to reach the units
@@ -243,7 +252,7 @@ func (l *Ledger) Peek(t rule.Instant, charge rule.Charge) rule.Verdict {
 	var verdict rule.Verdict
 	charges := [1]rule.Charge{charge}
 	c := &charges[0]
-	v := l.View.Load()
+	v, history := l.View.Load(), l.History.Load()
 	sh := &l.Shards[rule.ShardOf(&c.Bucket)]
 	sh.Mu.Lock()
 	defer sh.Mu.Unlock()
@@ -261,6 +270,7 @@ func (l *Ledger) Peek(t rule.Instant, charge rule.Charge) rule.Verdict {
 		verdict.Outcome = rule.Admitted
 	}
 	verdict.Reason = l.report(v, c, &verdict, t, false, false)
+	l.nameMark(&verdict, history)
 	return verdict
 }
 
