@@ -58,9 +58,22 @@ func newConnPool(u route.Upstream, connect time.Duration, maxIdle int, ca *x509.
 	return p
 }
 
-// dial opens a new connection. It ignores HTTPS_PROXY, which operators set for webhooks and issuers. Most upstreams are
-// in a private network that such a proxy cannot reach.
+// lateTimeout is the delay from which a timeout shows that this process has stood still.
+const lateTimeout = 500 * time.Millisecond
+
+// dial opens a new connection. If this process has stood still meanwhile, the upstream has not failed, and gets another attempt.
 func (p *connPool) dial(ctx context.Context) (*upstreamConn, error) {
+	began := time.Now()
+	c, err := p.dialOnce(ctx, &began)
+	if err != nil && ctx.Err() == nil && time.Since(began) > p.connect+lateTimeout {
+		return p.dialOnce(ctx, &began)
+	}
+	return c, err
+}
+
+// dialOnce sets began to the start of its last step, because each step has the whole timeout. It ignores HTTPS_PROXY, which operators
+// set for webhooks and issuers. Most upstreams are in a private network that such a proxy cannot reach.
+func (p *connPool) dialOnce(ctx context.Context, began *time.Time) (*upstreamConn, error) {
 	dialer := net.Dialer{Timeout: p.connect, KeepAlive: conn.KeepAlive}
 	tcp, err := testhook.Dial(ctx, &dialer, p.address)
 	if err != nil {
@@ -69,6 +82,7 @@ func (p *connPool) dial(ctx context.Context) (*upstreamConn, error) {
 	if p.tls == nil {
 		return newUpstreamConn(p, tcp, tcp), nil
 	}
+	*began = time.Now()
 	ctx, cancel := context.WithTimeout(ctx, p.connect)
 	defer cancel()
 	secure := tls.Client(tcp, p.tls)

@@ -1,0 +1,37 @@
+package gateway_test
+
+import (
+	"context"
+	"net"
+	"os"
+	"testing"
+	"time"
+
+	"sluice/authapi"
+	"sluice/authapi/apitest"
+	"sluice/authapi/internal/testhook"
+)
+
+// The process stands still during a dial, and notices the timeout only afterwards. The upstream has not failed.
+func TestDial_APauseIsNotATimeout(t *testing.T) {
+	const connect = 5 * time.Second
+	for took, want := range map[time.Duration]int{connect: 504, 2 * connect: 200} {
+		apitest.InBubble(t, func(t *testing.T) {
+			dial := testhook.Dial
+			defer func() { testhook.Dial = dial }()
+			paused := false
+			testhook.Dial = func(ctx context.Context, d *net.Dialer, address string) (net.Conn, error) {
+				if paused {
+					return dial(ctx, d, address)
+				}
+				paused = true
+				time.Sleep(took)
+				return nil, &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded}
+			}
+			e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.ConnectTimeout, r.Retries = connect, -1 }, newScript(t, good).url)
+			if got := e.Do("POST", "/x", "body").Status; got != want {
+				t.Errorf("the timeout is noticed after %v: got %d, want %d", took, got, want)
+			}
+		})
+	}
+}
