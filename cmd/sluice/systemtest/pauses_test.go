@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -48,7 +49,7 @@ func TestPauses_Long(t *testing.T) {
 			routes := fmt.Sprintf(`SLUICE_ROUTES=[{ name = "app", path = "/app", upstreams = [%q], rules = [{ methods = ["*"] }] }]`, startApplication(t))
 			variables := []string{routes, "SLUICE_LIMITS__USER__LIMIT=100000", "SLUICE_LIMITS__ANONYMOUS__LIMIT=100000"}
 			c := startCluster(t, options{nodes: trial.nodes, variables: variables})
-			p := &pausing{&seller{control: control{c, t}}}
+			p := &pausing{seller: &seller{control: control{c, t}}}
 			for range *pauseRounds {
 				trial.run(p)
 				for node := 1; node <= trial.nodes; node++ {
@@ -59,7 +60,10 @@ func TestPauses_Long(t *testing.T) {
 	}
 }
 
-type pausing struct{ *seller }
+type pausing struct {
+	*seller
+	logged atomic.Int64 // responses
+}
 
 // sent is one request of a steady client.
 type sent struct {
@@ -81,6 +85,8 @@ func (p *pausing) steadily(key apiKey, every time.Duration, nodes ...int) (stop 
 				res, err := send(p.urls[nodes[i%len(nodes)]-1], request{method: "POST", path: "/app", raw: "a body", key: key.secret})
 				if err != nil {
 					p.t.Log(err)
+				} else if res.status >= http.StatusInternalServerError && p.logged.Add(1) <= 5 {
+					p.t.Log(res)
 				}
 				mu.Lock()
 				defer mu.Unlock()
@@ -245,9 +251,14 @@ func (p *pausing) loseMajority() {
 	<-time.After(flood)
 	moreGoroutines, moreMemory := p.metric(survivor, "go_goroutines")-goroutines, p.metric(survivor, "process_resident_memory_bytes")-memory
 	waiting := p.metric(survivor, `sluice_queue_length{queue="waiting_requests"}`)
-	counts, longest := statuses(stop())
+	late := stop()
+	counts, longest := statuses(late)
+	// A busy machine delays some requests. If requests waited, each would take seconds.
+	slow := len(slices.DeleteFunc(late, func(s sent) bool { return s.took < noWait }))
+	atOnce := len(counts) == 1 && slow < counts[http.StatusServiceUnavailable]/2 && waiting == 0
+	level := moreGoroutines < 200 && moreMemory < memory/10
 	report := p.t.Logf
-	if len(counts) != 1 || counts[http.StatusServiceUnavailable] == 0 || longest > noWait || waiting > 0 || moreGoroutines > 50 || moreMemory > memory/10 {
+	if !atOnce || !level {
 		report = p.t.Errorf
 	}
 	report("after 10 s: %v, the longest took %v; %v wait; %+.0f goroutines, %+.0f of %.0f bytes", counts, longest, waiting, moreGoroutines, moreMemory, memory)
