@@ -2,7 +2,9 @@ package config
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
+	"strings"
 
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
@@ -22,7 +24,7 @@ func (c *Config) bypassFindings() (found []Finding) {
 		found = append(found, Finding{
 			Setting: routes.Key(b.Route.Index),
 			Cause:   b.Method + " " + b.Host + b.Path + " reaches your application through " + through + ", without " + guardText(&b) + ".",
-			Cure:    bypassCure(&b) + " If " + bypassExcuse(b.Way) + ", write bypasses = [" + strconv.Quote(guarded) + "] in " + through + ".",
+			Cure:    c.bypassCure(&b) + " If " + bypassExcuse(b.Way) + ", write bypasses = [" + strconv.Quote(guarded) + "] in " + through + ".",
 			Refused: true,
 			Subject: "bypass " + strconv.Quote(through) + " " + strconv.Quote(guarded) + " " + string(b.Guard),
 		})
@@ -53,15 +55,18 @@ func guardText(b *policy.Bypass) string {
 }
 
 // bypassCure returns the sentence that says how to close the way.
-func bypassCure(b *policy.Bypass) string {
+func (c *Config) bypassCure(b *policy.Bypass) string {
 	through, guarded := b.Route.Name, b.Guarded.Name
+	missing, needsRules := c.missingInRules(b)
 	switch {
+	case b.Narrower && needsRules: // written rules replace a parent's, so parent would not help
+		return "Add " + missing + " to the rules of " + through + "."
 	case b.Way == route.WayBelow && !b.OfParent:
 		return fmt.Sprintf("Write parent = %q in %s, and leave out what it should take from %[1]s.", guarded, through)
 	case b.Way == route.WayRewrite && !b.Narrower && b.Path != b.Route.Path && b.Path != "/":
 		return "Add a route for " + b.Path + " with the guards of " + guarded + "."
 	case b.Narrower, b.Way == route.WayRewrite, b.Route.Path == b.Guarded.Path:
-		return repeatCure(b)
+		return repeatCure(b, missing)
 	case b.Way == route.WayOverlap:
 		return "Add a route for " + b.Path + " with parent = " + strconv.Quote(guarded) + "."
 	case b.Route.Host() == "":
@@ -70,17 +75,39 @@ func bypassCure(b *policy.Bypass) string {
 	return "Add a copy of " + guarded + " with host = " + strconv.Quote(b.Route.Host()) + "."
 }
 
+// missingInRules returns what the route's rules lack, such as plans = ["pro"]. needsRules means that the guard is a part of the rules,
+// and that those of the guarded route would refuse the request, or would charge for a free one.
+func (c *Config) missingInRules(b *policy.Bypass) (missing string, needsRules bool) {
+	missing = "what " + b.Guarded.Name + " requires"
+	rules, sent := c.Routes[b.Guarded.Index].Rules, route.Methods{Sent: []byte(b.Method)}
+	if b.Guard == route.GuardPayment || b.Guard == route.GuardNetworks || len(rules) == 0 {
+		return missing, false
+	}
+	i := slices.IndexFunc(rules, func(rule routes.Rule) bool { return sent.Among(rule.Methods) })
+	wanted := rules[max(i, 0)]
+	values := map[route.Guard][]string{route.GuardPlans: wanted.Plans, route.GuardEnvironments: wanted.Environments}
+	if wanted.Require == nil {
+		values[route.GuardScopes] = wanted.Scopes
+	}
+	if list := values[b.Guard]; len(list) > 0 {
+		missing = string(b.Guard) + ` = ["` + strings.Join(list, `", "`) + `"]`
+	}
+	own, _ := b.Rules(sent.Sent)
+	onlyOwnIsFree := own.Cost == 0 && b.Wanted.Cost > 0
+	return missing, i < 0 || onlyOwnIsFree
+}
+
 // repeatCure says how the route itself gets the guard.
-func repeatCure(b *policy.Bypass) string {
+func repeatCure(b *policy.Bypass, missing string) string {
 	switch through := b.Route.Name; {
 	case b.Guard == route.GuardPayment:
 		return "Make " + b.Policy + " charge " + through + " too."
 	case b.Guard == route.GuardNetworks:
 		return "Give " + through + " the allowed_networks of " + b.Guarded.Name + "."
 	case b.OfParent:
-		return "Remove the rules of " + through + ", or add to them what " + b.Guarded.Name + " requires."
+		return "Remove the rules of " + through + ", or add " + missing + " to them."
 	default:
-		return "Add to the rules of " + through + " what " + b.Guarded.Name + " requires."
+		return "Add " + missing + " to the rules of " + through + "."
 	}
 }
 

@@ -189,6 +189,29 @@ func TestBypass_Messages(t *testing.T) {
 	}
 }
 
+func TestBypass_AdviceForARouteThatNeedsItsRules(t *testing.T) {
+	t.Parallel()
+	const plans, models = `plans = ["p1", "p2"]`, `name = "models", path = "/v1/models", exact = true` + toApp
+	node := editionNode(t)
+	for _, tt := range []struct{ sold, own, parent string }{
+		{"POST", `methods = ["GET"], cost = 0`, ""},
+		{"POST", `methods = ["GET"], cost = 0`, `, parent = "app"`},
+		{"POST", `methods = ["GET"]`, `, parent = "app"`},
+		{"*", `methods = ["GET"], cost = 0`, ""},
+	} {
+		with := func(rule string) []config.Finding {
+			sold := fmt.Sprintf(`%s, rules = [{ methods = [%q], %s }]`, app, tt.sold, plans)
+			return bypasses(applied(t, node, twoPlans+routeList(sold, models+tt.parent+", rules = [{ "+rule+" }]")+monthly("q", "routes = ['app']")))
+		}
+		if got := with(tt.own); len(got) != 1 || !strings.HasPrefix(got[0].Cure, "Add "+plans+" to the rules of models.") {
+			t.Errorf("%+v: got %q, want the advice to add the plans", tt, got)
+		}
+		if got := with(tt.own + ", " + plans); len(got) != 0 {
+			t.Errorf("%+v: after the advice, got %q", tt, got)
+		}
+	}
+}
+
 func TestBypass_StaysTheSameFinding(t *testing.T) {
 	t.Parallel()
 	node := editionNode(t)
