@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 
 	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
@@ -104,10 +105,23 @@ func (p *Policy) PriceNotes(routes []route.Route) (notes []string) {
 		return nil
 	}
 	routes = slices.DeleteFunc(slices.Clone(routes), func(r route.Route) bool { return !p.hasRoute(nameOf(&r)) })
-	for i := range p.Prices {
+	notes = billedTwiceNotes(p.Cost.Fields, p.Cost.PerMillion)
+	for i, row := range p.Prices {
 		note := p.rowNote(i, routes)
 		if note != "" {
 			notes = append(notes, fmt.Sprintf("prices[%d] %s", i, note))
+		}
+		if len(row.Fields)+len(row.PerMillion) == 0 {
+			continue
+		}
+		if len(row.Fields) == 0 {
+			row.Fields = p.Cost.Fields
+		}
+		if len(row.PerMillion) == 0 {
+			row.PerMillion = p.Cost.PerMillion
+		}
+		for _, twice := range billedTwiceNotes(row.Fields, row.PerMillion) {
+			notes = append(notes, fmt.Sprintf("in prices[%d], %s", i, twice))
 		}
 	}
 	if p.ownPriceIsHidden(table, routes) {
@@ -130,6 +144,40 @@ func (p *Policy) PriceNotes(routes []route.Route) (notes []string) {
 		if i >= 0 {
 			notes = append(notes, fmt.Sprintf("the route %[1]s has a cost of %[2]d, but pays %[3]d if its response states no cost: "+
 				"for a fixed price, add { routes = [%[1]q], cost = %[2]d } to prices", nameOf(&r), r.Rules[i].Cost, pays))
+		}
+	}
+	return notes
+}
+
+// includedCounts has the endings of fields whose tokens another field includes, and the ending of that field. Audio tokens and cache
+// writes are left out, because a positive price is the right way to write their surcharge.
+var includedCounts = [][2]string{
+	{"_details.cached_tokens", ""}, {"_details.reasoning_tokens", ""}, {"cachedContentTokenCount", "promptTokenCount"},
+}
+
+// billedTwiceNotes returns a warning for each field that seems to have its price from a price sheet, although another field includes it.
+func billedTwiceNotes(fields []string, prices []int64) (notes []string) {
+	priceOf := func(path string) (sum int64) {
+		for i, field := range fields[:min(len(fields), len(prices))] {
+			if slices.Contains(strings.Split(field, "|"), path) {
+				sum += prices[i]
+			}
+		}
+		return sum
+	}
+	for i, field := range fields[:min(len(fields), len(prices))] {
+		for path := range strings.SplitSeq(field, "|") {
+			k := slices.IndexFunc(includedCounts, func(ends [2]string) bool { return strings.HasSuffix(path, ends[0]) })
+			if k < 0 {
+				continue
+			}
+			whole := strings.TrimSuffix(path, includedCounts[k][0]) + includedCounts[k][1]
+			paid := priceOf(whole) + priceOf(whole[:strings.LastIndex(whole, ".")+1]+"total_tokens")
+			if own := prices[i]; own > 0 && own <= paid { // a higher price is a surcharge
+				notes = append(notes, fmt.Sprintf("%s includes %s, so a million of those tokens cost %d and not %d: "+
+					"in cost_per_million, write %d in place of %[4]d", whole, path, paid+own, own, own-paid))
+				break
+			}
 		}
 	}
 	return notes

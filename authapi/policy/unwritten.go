@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 
@@ -67,11 +68,8 @@ func UnwrittenPrices(p *Policy, routes []route.Route) (list []Unwritten) {
 
 // otherTags reports whether some tags have a price at the route, and the others have none.
 func (p *Policy) otherTags(r *route.Route, prices *price.List) (u Unwritten, ok bool) {
-	charged := func(rule route.RouteRule) bool {
-		return !rule.Free && (slices.Contains(rule.Methods, "*") || rule.Overlaps(p.Methods))
-	}
 	base := prices.Untagged
-	if base.Cost != nil || !slices.ContainsFunc(rulesOf(r), charged) {
+	if base.Cost != nil || !slices.ContainsFunc(rulesOf(r), p.chargesRule) {
 		return u, false
 	}
 	u.OnlyUntagged = slices.ContainsFunc(prices.Tagged, func(row *price.Price) bool { return slices.Contains(row.Tags, "*") })
@@ -83,7 +81,7 @@ func (p *Policy) otherTags(r *route.Route, prices *price.List) (u Unwritten, ok 
 	}
 	u.Kind = OtherTagsPayRule
 	for i, rule := range r.Rules {
-		if charged(rule) && rule.Cost <= 1 {
+		if p.chargesRule(rule) && rule.Cost <= 1 {
 			u.Rules = append(u.Rules, i)
 		}
 	}
@@ -101,4 +99,46 @@ func (p *Policy) defaultOfGet(r *route.Route, prices *price.List) int64 {
 		return 0
 	}
 	return row.DefaultCost(0)
+}
+
+// PricedRoute is a route whose responses state what they cost under an enforced quota or balance.
+type PricedRoute struct {
+	Route int // an index
+	// Advance is what a request reserves, without hold_per_kib. HasHold is false if that is only the route's cost.
+	Advance int64
+	HasHold bool
+	// TimeoutCost is what a request pays if the gateway responds with 504.
+	TimeoutCost int64
+}
+
+// PricedRoutes returns the priced routes of a valid policy.
+func PricedRoutes(p *Policy, routes []route.Route) (list []PricedRoute) {
+	table := p.priceTable()
+	if table == nil || p.Shadow || !newConfigured(*p, 0).sells() {
+		return nil
+	}
+	for i := range routes {
+		r := &routes[i]
+		var cost int64
+		for _, rule := range rulesOf(r) {
+			if p.chargesRule(rule) {
+				cost = max(cost, rule.Cost, 1)
+			}
+		}
+		row := table.At(nameOf(r)).Untagged // no tag is known before the response
+		if cost == 0 || row.Finder == nil || !p.hasRoute(nameOf(r)) {
+			continue
+		}
+		priced := PricedRoute{Route: i, Advance: cmp.Or(row.Hold, p.Hold, cost), HasHold: cmp.Or(row.Hold, p.Hold, p.HoldPerKiB) > 0}
+		if !parseStatuses(p.Refund).has(http.StatusGatewayTimeout) {
+			priced.TimeoutCost = max(row.DefaultCost(priced.Advance), cost)
+		}
+		list = append(list, priced)
+	}
+	return list
+}
+
+// chargesRule reports whether the policy charges some of a rule's requests.
+func (p *Policy) chargesRule(rule route.RouteRule) bool {
+	return !rule.Free && (slices.Contains(rule.Methods, "*") || rule.Overlaps(p.Methods))
 }

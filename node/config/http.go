@@ -72,10 +72,11 @@ func (c *Config) DrainFollowsRoutes() bool {
 }
 
 func (c *Config) timeoutFindings() []Finding {
+	drain := &c.HTTP.DrainTimeout
 	if c.DrainFollowsRoutes() {
-		return routes.TimeoutFindings(c.Routes, nil)
+		drain = nil
 	}
-	return routes.TimeoutFindings(c.Routes, &c.HTTP.DrainTimeout)
+	return append(routes.TimeoutFindings(c.Routes, drain), c.paidTimeoutFindings()...)
 }
 
 // applyTo sets the fields of the API's configuration that this section determines.

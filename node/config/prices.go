@@ -72,6 +72,51 @@ func (c *Config) priceFindings() (found []Finding) {
 			cause, cure, _ := strings.Cut(note, ": ")
 			found = append(found, finding.New(key, fmt.Sprintf("%s (%s): %s", key, p.Name, cause), cure))
 		}
+		found = append(found, c.debtFindings(i, &p, list)...)
+	}
+	return found
+}
+
+// debtFindings names the first route at which neither an advance nor slots bound the debt of a balance. p is the i-th policy.
+func (c *Config) debtFindings(i int, p *policy.Policy, list []route.Route) []Finding {
+	key := fmt.Sprintf("limits.policies[%d]", i)
+	if c.Limits.Policies[i].Algorithm != "balance" || !c.origins.Omitted(key+".hold") {
+		return nil
+	}
+	parents := route.ParentsOf(list)
+	for _, priced := range policy.PricedRoutes(p, list) {
+		name := cmp.Or(c.Routes[priced.Route].Name, c.Routes[priced.Route].Path)
+		bounds := func(other PolicyConfig) bool {
+			return other.Algorithm == "slots" && !other.Shadow && parents.Selects(other.Routes, name)
+		}
+		if !priced.HasHold && !slices.ContainsFunc(c.Limits.Policies, bounds) {
+			return []Finding{finding.New(key+".hold",
+				fmt.Sprintf("%s (%s): hold is not set, so a request at the route %s reserves only %d of the balance. A customer with %d left "+
+					"can run 100 requests at once, and then owes their whole cost", key, p.Name, name, priced.Advance, 100*priced.Advance),
+				`set hold to the cost of a usual response, or limit concurrent requests with a policy that has algorithm = "slots"`)}
+		}
+	}
+	return nil
+}
+
+// paidTimeoutFindings names the routes at which the default timeout cuts off a response that the customer still pays for.
+func (c *Config) paidTimeoutFindings() (found []Finding) {
+	limits, err := c.apiLimits()
+	if err != nil {
+		return nil
+	}
+	list := routes.API(c.Routes)
+	for i := range limits.Policies {
+		p := &limits.Policies[i]
+		for _, priced := range policy.PricedRoutes(p, list) {
+			r, key := &c.Routes[priced.Route], routes.Key(priced.Route)
+			if priced.TimeoutCost > 0 && c.origins.Omitted(key+".timeout") {
+				found = append(found, finding.New(key+".timeout",
+					fmt.Sprintf("%s (%s): timeout is not set, so a request without a response gets a 504 after %s, and still pays %d under %s",
+						key, cmp.Or(r.Name, r.Path), r.Timeout, priced.TimeoutCost, p.Name),
+					`set the route's timeout to the time of your slowest response, such as "10m", or add "5xx" to the policy's refund`))
+			}
+		}
 	}
 	return found
 }

@@ -145,6 +145,7 @@ routes = ["chat"]
 cost_fields = ["a"]
 cost_default = 9
 cost_per_event = 2
+hold = 4
 [[routes]]
 name = "chat"
 path = "/v1/chat/completions"
@@ -314,6 +315,62 @@ func TestPrices_IncludeUsage(t *testing.T) {
 				if strings.Contains(got, "include_usage") != (tt.advice != "") || !strings.Contains(got, tt.advice) {
 					t.Errorf("%s: got %s, want the advice %q", source, got, tt.advice)
 				}
+			}
+		})
+	}
+}
+
+func TestPrices_WarnOfDebtsTimeoutsAndDoubleBilling(t *testing.T) {
+	t.Parallel()
+	const (
+		hold, timeout, prices = "hold = 4000", `timeout = "30s"`, "cost_per_million = [1000, 3000]"
+		field, cached         = `"usage.completion_tokens"`, `"usage.prompt_tokens_details.cached_tokens"`
+		rules, balance        = `rules = [{ methods = ["POST"] }]`, `algorithm = "balance"`
+		slots                 = "\n[[limits.policies]]\nname = 'parallel'\nalgorithm = 'slots'\nby = ['owner']\nlimit = 10\n"
+		noHold                = "hold is not set, so a request at the route app reserves only 1"
+		noTimeout             = "gets a 504 after 30s, and still pays 5000 under credits"
+	)
+	text := strings.Join([]string{
+		"edition = 2027", "[[limits.policies]]", `name = "credits"`, `by = ["owner"]`, `routes = ["app"]`, balance, hold, prices,
+		`cost_fields = ["usage.prompt_tokens", ` + field + "]", "cost_default = 5000", "cost_per_event = 30",
+		"[[routes]]", `name = "app"`, `path = "/"`, `upstream = "http://127.0.0.1:1"`, `tag_field = "model"`, timeout, rules,
+	}, "\n")
+	for name, tt := range map[string]struct {
+		edits []string
+		want  string
+	}{
+		"all written":        {nil, ""},
+		"no hold":            {[]string{hold, ""}, noHold},
+		"a hold of 0":        {[]string{hold, "hold = 0"}, ""},
+		"a row's hold":       {[]string{hold, "prices = [{ hold = 9 }]"}, ""},
+		"slots":              {[]string{hold, "", rules, rules + slots}, ""},
+		"shadow slots":       {[]string{hold, "", rules, rules + slots + "shadow = true"}, noHold},
+		"a quota":            {[]string{hold, "", balance, "limit = 9000\nwindow = 'month'"}, ""},
+		"a free route":       {[]string{hold, "", timeout, "", `["POST"]`, `["POST"], cost = 0`}, ""},
+		"no timeout":         {[]string{timeout, ""}, noTimeout},
+		"a quota's timeout":  {[]string{timeout, "", balance, "limit = 9000\nwindow = 'month'"}, noTimeout},
+		"a rate's timeout":   {[]string{timeout, "", balance, "limit = 9000\nwindow = '1m'"}, ""},
+		"a refund":           {[]string{timeout, "", hold, hold + "\nrefund = ['5xx']"}, ""},
+		"another refund":     {[]string{timeout, "", hold, hold + "\nrefund = ['500']"}, noTimeout},
+		"a parent's timeout": {[]string{rules, rules + "\n[[routes]]\npath = '/chat'\nparent = 'app'"}, ""},
+		"cached tokens":      {[]string{field, cached, "3000]", "100]"}, "write -900 in place of 100"},
+		"in a row": {
+			[]string{field, cached, "3000]", "-900]\nprices = [{ tags = ['a'], cost_per_million = [500, 50] }]"}, "write -450 in place of 50",
+		},
+		"alternatives": {[]string{field, `"a|` + cached[1:], "3000]", "100]"}, "write -900"},
+		"with a total": {[]string{field, cached + `, "usage.total_tokens"`, "[1000, 3000]", "[-2000, 100, 3000]"}, "write -900"},
+		"a discount":   {[]string{field, cached, "3000]", "-900]"}, ""},
+		"a surcharge":  {[]string{field, `"usage.prompt_tokens_details.audio_tokens"`, "3000]", "100]"}, ""},
+		"no base":      {[]string{field, `"usage.input_tokens_details.cached_tokens"`, "3000]", "100]"}, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, err := LoadUnchecked(write(t, strings.NewReplacer(tt.edits...).Replace(text)), nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			got := finding.Texts(append(c.priceFindings(), c.timeoutFindings()...))
+			if len(got) != min(len(tt.want), 1) || !strings.Contains(fmt.Sprint(got), tt.want) {
+				t.Errorf("got %q, want %q", got, tt.want)
 			}
 		})
 	}

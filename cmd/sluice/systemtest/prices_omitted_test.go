@@ -28,7 +28,7 @@ var silentOmissions = []struct{ field, examples, reason string }{
 	{"policies.prices", "two-models openai-anthropic gemini", "all requests then pay the policy's price, which is written"},
 	{"policies.cost_per_million", "summarize", "the quota then counts tokens, which is what cost_fields alone is for"},
 	{
-		"policies.refund", "render translate summarize two-models openai-anthropic gemini",
+		"policies.refund", "render translate summarize two-models gemini",
 		"an error then pays the fixed price or the route's cost: only the seller knows whether it has caused work",
 	},
 	{"policies.prices.cost_per_million", "two-models openai-anthropic gemini", "a row takes what it leaves out from the policy"},
