@@ -88,3 +88,32 @@ policies = [{ name = "work", by = ["address"], routes = ["chat"], limit = 100000
 		})
 	}
 }
+
+func TestStatus_NamesTagsThatMissTheirRow(t *testing.T) {
+	t.Parallel()
+	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		fmt.Fprint(w, `{"model":"small-\u001b[2J"}`)
+	}))
+	defer upstream.Close()
+	m := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Generous)).Members[0]
+	text := fmt.Sprintf(`routes = [{ path = "/chat", upstream = %q, tag_field = "model", rules = [{ methods = ["POST"], anonymous = true }] }]
+[limits]
+anonymous = { limit = 100000, window = "1m" }
+policies = [{ name = "work", by = ["address"], limit = 100000, window = "1m", prices = [{ tags = ["small"], cost = 2 }, { cost = 9 }] }]`, upstream.URL)
+	nodetest.Exchange(t, "PUT", nodetest.AdminURL(m)+"/settings", "", node.SettingsPut{Text: &text, ExpectedVersion: new(uint64)}, nil, 200)
+	nodetest.Exchange(t, "POST", nodetest.PublicURL(m)+"/chat", "", nil, nil, 200)
+	nodetest.WaitFor(t, "a warning with the quoted tag and the cure", func() error {
+		s, err := nodetest.ClusterStatus(m)
+		if err != nil {
+			return err
+		}
+		got := fmt.Sprint(s.Warnings)
+		for _, want := range []string{"1 of 1 requests at the route chat paid the price for other tags", `"small-\x1b[2J"`, `write "small*"`} {
+			if !strings.Contains(got, want) {
+				return fmt.Errorf("got the warnings %s, want %s", got, want)
+			}
+		}
+		return nil
+	})
+}

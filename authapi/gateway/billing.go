@@ -243,7 +243,11 @@ func (b *billing) finish(complete bool) {
 	}
 	b.x.gateway.noteUnpriced(b.admission.Finish(e))
 	if _, first := b.x.gateway.billings.LoadAndDelete(b); first && b.requestID != "" {
-		b.x.route.defaults.note(b, b.x.gateway.clock())
+		miss := b.x.route.defaults.note(b, b.x.gateway.clock())
+		if miss.Units > 0 {
+			b.x.gateway.log.Warn("a response has matched no price with tags", "route", b.x.route.Name, "request_id", b.requestID,
+				"cause", missText(miss))
+		}
 	}
 }
 

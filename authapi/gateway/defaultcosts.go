@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -9,7 +10,8 @@ import (
 	"sluice/authapi/policy/price"
 )
 
-// This file counts the requests that pay the default cost, and the finished streams that state no cost, for the status.
+// This file counts the requests that pay the default cost, the finished streams that state no cost, and the tags that miss their price,
+// for the status.
 
 // defaultCostMinutes is for how many minutes a request counts.
 const defaultCostMinutes = 10
@@ -31,6 +33,7 @@ type defaultCosts struct {
 	lastID  [price.Causes]string
 	// These describe the last finished stream that stated no cost.
 	streamID, streamCure string
+	lastMiss             policy.TagMiss
 }
 
 type minuteOfCosts struct {
@@ -39,12 +42,14 @@ type minuteOfCosts struct {
 	defaults [price.Causes]uint64
 
 	streams, unstatedStreams uint64
+	missedTags               uint64
 }
 
 func minuteOf(t time.Time) uint64 { return uint64(t.Unix() / 60) }
 
-// note counts a request whose charges are final.
-func (d *defaultCosts) note(b *billing, now time.Time) {
+// note counts a request whose charges are final. It returns the first TagMiss of each minute, for the log.
+func (d *defaultCosts) note(b *billing, now time.Time) (first policy.TagMiss) {
+	miss := policy.MissedTag(b.admission)
 	cause, paid := b.admission.PaidDefault()
 	stream, unstated := policy.FinishedStream(b.admission)
 	d.mu.Lock()
@@ -66,6 +71,24 @@ func (d *defaultCosts) note(b *billing, now time.Time) {
 		m.unstatedStreams++
 		d.streamID, d.streamCure = b.requestID, b.x.unstatedStreamCure()
 	}
+	if miss.Units > 0 {
+		m.missedTags++
+		d.lastMiss = miss
+		if m.missedTags == 1 {
+			return miss
+		}
+	}
+	return first
+}
+
+// missText explains a TagMiss and its cure. It quotes the tag, which a client may have chosen.
+func missText(m policy.TagMiss) string {
+	if m.Tag == "" {
+		return fmt.Sprintf("A response without a tag paid %d under %s. Compare the route's tag_field or tag_header with a real response. "+
+			`Sluice reads no tag from the request, and streams of /v1/responses need tag_field = "model|response.model"`, m.Units, m.Policy)
+	}
+	return fmt.Sprintf("The tag %.80q paid %d under %s, because %.80q matches only a whole tag. If both have the same price, write %.81q in tags. "+
+		"Otherwise give the longer tag its own row", m.Tag, m.Units, m.Policy, m.Listed, m.Listed+"*")
 }
 
 // DefaultCostCount describes a route's requests of the last ten minutes whose cost was to be read from the response.
@@ -80,6 +103,10 @@ type DefaultCostCount struct {
 	UnstatedStreams uint64 // those that stated no final cost, whatever they paid
 	// StreamCure says what to do about the last of those, and StreamRequestID names it. Both are "" if UnstatedStreams is 0.
 	StreamCure, StreamRequestID string
+
+	// MissedTags counts the responses that paid the price for other tags, because they had no tag, or one that only begins with a listed tag.
+	MissedTags uint64
+	TagCure    string // describes the last of those, and what to do
 }
 
 func (d *defaultCosts) count(route string, now time.Time) DefaultCostCount {
@@ -92,6 +119,7 @@ func (d *defaultCosts) count(route string, now time.Time) DefaultCostCount {
 		}
 		n.Requests += m.requests
 		n.Streams += m.streams
+		n.MissedTags += m.missedTags
 		n.UnstatedStreams += m.unstatedStreams
 		for cause, defaults := range m.defaults {
 			n.Defaults += defaults
@@ -104,6 +132,9 @@ func (d *defaultCosts) count(route string, now time.Time) DefaultCostCount {
 	}
 	if n.UnstatedStreams > 0 {
 		n.StreamCure, n.StreamRequestID = d.streamCure, d.streamID
+	}
+	if n.MissedTags > 0 {
+		n.TagCure = missText(d.lastMiss)
 	}
 	return n
 }

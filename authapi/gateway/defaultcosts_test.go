@@ -36,3 +36,32 @@ func TestDefaultCosts_HaveACauseAndARequest(t *testing.T) {
 		})
 	}
 }
+
+func TestDefaultCosts_LogTagsThatMissTheirRow(t *testing.T) {
+	t.Parallel()
+	const warning = "a response has matched no price with tags"
+	for name, tt := range map[string]struct {
+		run  func(*billingFixture)
+		want string
+	}{
+		"a longer tag": {says(`{"model":"tiny-2026","n":1}`), `write \"tiny*\"`},
+		"no tag":       {says(`{"response":{"model":"tiny"},"n":1}`), "tag_field"},
+		"a listed tag": {says(`{"model":"tiny","n":1}`), ""},
+		"a wildcard":   {says(`{"model":"small-x1","n":1}`), ""},
+		"another tag":  {says(`{"model":"big","n":1}`), ""},
+		"an error":     {responds(400, status(400)), ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newBillingFixture(t)
+			s.setPrices("priced", modelRows)
+			tt.run(s)
+			tt.run(s)
+			s.awaitRecords(2)
+			want := min(len(tt.want), 1)
+			if got := s.log.count(warning); got != want || s.log.count(tt.want) == 0 {
+				t.Errorf("got %d warnings, want %d with %s", got, want, tt.want)
+			}
+		})
+	}
+}

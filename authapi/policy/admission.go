@@ -33,6 +33,13 @@ type Admission struct {
 	undone  bool             // the first ending was Undone
 	row     *openRow         // nil unless the row waits for an upstream's answer
 	buffer  []meter.Charge   // for a row's charges
+	miss    TagMiss          // only a kept Admission has one
+}
+
+// TagMiss describes a paid response that has matched no row with tags; see [price.List.Misses]. The zero value is none.
+type TagMiss struct {
+	Policy, Tag, Listed string
+	Units               int64
 }
 
 // item is what one policy charges.
@@ -73,6 +80,7 @@ func (a *Admission) reset() {
 	a.units = 0
 	a.ended = false
 	a.undone = false
+	a.miss = TagMiss{}
 }
 
 // keep lets the Admission outlive its Decision.
@@ -211,6 +219,7 @@ func (a *Admission) settle(e *Ending, freeSlots bool) (unpriced uint64) {
 			it.cause = e.Answer.Cause()
 		}
 		it.finishedStream = it.prices != nil && price.FinishedStream(e.Answer)
+		a.noteTag(it, e)
 		a.tellLimiter(i)
 		if it.running.units > 0 {
 			a.advances.remove(&a.charges[i].Bucket, it.running)
@@ -225,6 +234,23 @@ func (a *Admission) settle(e *Ending, freeSlots bool) (unpriced uint64) {
 		a.report(changed)
 	}
 	return unpriced
+}
+
+// noteTag notes whether an item has paid the price for other tags by mistake. An error or half a response may well lack its tag.
+func (a *Admission) noteTag(it *item, e *Ending) {
+	if !it.byTag || it.shadow || it.paid == 0 || !price.Succeeded(e.Answer) {
+		return
+	}
+	if listed, ok := it.prices.Misses(e.Tag); ok {
+		a.miss = TagMiss{Policy: it.name, Tag: e.Tag, Listed: listed, Units: it.paid}
+	}
+}
+
+// MissedTag returns the TagMiss of a request whose charges are final.
+func MissedTag(a *Admission) TagMiss {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.miss
 }
 
 // tellLimiter replaces the advance of the i-th item with what it has paid.

@@ -10,7 +10,8 @@ import (
 	"sluice/node/logging"
 )
 
-// This file tells a seller that many of a route's requests pay the default cost, or that its streams state no cost.
+// This file tells a seller that many of a route's requests pay the default cost, that its streams state no cost, or that its tags
+// miss their price.
 
 const (
 	// A route gets a warning from this count and this share on, like the alert SluiceCostsUnstated.
@@ -31,6 +32,9 @@ type routeDefaults struct {
 	UnstatedStreams uint64 `cbor:"7,keyasint,omitempty"`
 	StreamCure      string `cbor:"8,keyasint,omitempty"`
 	StreamRequestID string `cbor:"9,keyasint,omitempty"`
+
+	MissedTags uint64 `cbor:"10,keyasint,omitempty"`
+	TagCure    string `cbor:"11,keyasint,omitempty"`
 }
 
 func byDefaults(a, b routeDefaults) int { return cmp.Compare(a.Defaults, b.Defaults) }
@@ -38,6 +42,8 @@ func byDefaults(a, b routeDefaults) int { return cmp.Compare(a.Defaults, b.Defau
 func byUnstatedStreams(a, b routeDefaults) int {
 	return cmp.Compare(a.UnstatedStreams, b.UnstatedStreams)
 }
+
+func byMissedTags(a, b routeDefaults) int { return cmp.Compare(a.MissedTags, b.MissedTags) }
 
 // many reports whether a part of a route's requests deserves a warning.
 func many(part, all uint64) bool { return part >= manyDefaults && 100*part >= manyDefaultsPercent*all }
@@ -49,7 +55,7 @@ func defaultCostFindings(counts []gateway.DefaultCostCount) (routes []routeDefau
 		routes = append(routes, routeDefaults(n))
 	}
 	slices.SortFunc(routes, func(a, b routeDefaults) int {
-		return cmp.Compare(max(a.Defaults, a.UnstatedStreams), max(b.Defaults, b.UnstatedStreams))
+		return cmp.Compare(max(a.Defaults, a.UnstatedStreams, a.MissedTags), max(b.Defaults, b.UnstatedStreams, b.MissedTags))
 	})
 	return routes[max(len(routes)-maxDefaultCostRoutes, 0):]
 }
@@ -63,12 +69,13 @@ func (v survey) defaultCosts() (warnings []string) {
 		}
 	}
 	for _, route := range slices.Sorted(maps.Keys(byRoute)) {
-		var requests, defaults, streams, unstated uint64
+		var requests, defaults, streams, unstated, missed uint64
 		for _, r := range byRoute[route] {
 			requests += r.Requests
 			defaults += r.Defaults
 			streams += r.Streams
 			unstated += r.UnstatedStreams
+			missed += r.MissedTags
 		}
 		const example = "`sluice why` shows an example, with the request id %s"
 		if many(defaults, requests) {
@@ -80,6 +87,10 @@ func (v survey) defaultCosts() (warnings []string) {
 			worst := slices.MaxFunc(byRoute[route], byUnstatedStreams)
 			warnings = append(warnings, fmt.Sprintf("%d of %d finished streams at the route %s stated no cost in the last ten minutes, "+
 				"so they did not pay for their tokens as priced. %s. "+example, unstated, streams, route, worst.StreamCure, worst.StreamRequestID))
+		}
+		if missed > 0 { // unlike an outage, this repeats with each such response
+			warnings = append(warnings, fmt.Sprintf("%d of %d requests at the route %s paid the price for other tags in the last ten minutes, "+
+				"perhaps by mistake. %s", missed, requests, route, slices.MaxFunc(byRoute[route], byMissedTags).TagCure))
 		}
 	}
 	return warnings

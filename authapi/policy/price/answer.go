@@ -26,7 +26,12 @@ type Answer struct {
 
 // FinishedStream reports whether the answer is a successful stream that the upstream has finished. a may be nil.
 func FinishedStream(a *Answer) bool {
-	return a != nil && a.Body != nil && a.Ended && a.delivers() && a.Body.sequence() && !a.dropped()
+	return a != nil && a.Body != nil && a.Body.sequence() && Succeeded(a)
+}
+
+// Succeeded reports whether the answer is a success with a body that the upstream has finished. a may be nil.
+func Succeeded(a *Answer) bool {
+	return a != nil && a.Body != nil && a.Ended && a.delivers() && !a.dropped()
 }
 
 // delivers reports whether the answer is a success that can have a body.

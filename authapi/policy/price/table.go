@@ -106,6 +106,22 @@ func (l *List) For(tag string) *Price {
 	return l.Untagged
 }
 
+// Misses reports whether a tag gets the price for other tags by what looks like a mistake: it is "", or it only begins with a listed
+// tag. listed is the longest such tag.
+func (l *List) Misses(tag string) (listed string, missed bool) {
+	if l.For(tag) != l.Untagged {
+		return "", false
+	}
+	for _, p := range l.Tagged {
+		for _, pattern := range p.Tags {
+			if len(pattern) > len(listed) && strings.HasPrefix(tag, pattern) {
+				listed = pattern
+			}
+		}
+	}
+	return listed, tag == "" || listed != ""
+}
+
 // LacksPerEvent reports whether some price reads the cost from the answer, and has no price for events.
 func (l *List) LacksPerEvent() bool {
 	lacks := func(p *Price) bool { return p.Finder != nil && p.Finder.perEvent == 0 }
