@@ -193,6 +193,7 @@ func TestSettings_SayWhoLosesWhat(t *testing.T) {
 		{[]string{"credits", "money"}, []string{
 			"no longer spend", "refuses a customer's requests", "credits is removed: 1 balance loses its policy", "removes the policy credits",
 		}},
+		{[]string{`"balance"`, `"balance", low_at = 9`}, []string{"1 balance keeps its threshold, or has none. For each one that"}},
 		{[]string{`"balance"`, `"balance", environments = ["live"]`}, []string{"Test keys can use the route chat for free."}},
 		{[]string{`"balance"`, `"balance", methods = ["POST"]`}, []string{"1 owner is now served uncounted", "Callers can use the route chat for free."}},
 		{[]string{"plans.basic =", "plans.trial.limit = 50\nplans.basic ="}, []string{"Callers can use the route data for free if they have the plan trial."}},

@@ -46,6 +46,7 @@ func (who customer) callerIn(set *policy.Set) string {
 type counts struct {
 	customers         map[customer]int // all, also those that lose nothing
 	byPolicy, byRoute tallies          // only losses
+	keptLowAt         tallies          // by policy, the balances that its new low_at does not reach
 	deadline          time.Time
 	partial           bool // some records were not read
 }
@@ -58,7 +59,8 @@ func (n *counts) late() bool {
 }
 
 func (c *Change) count() (*counts, error) {
-	n := &counts{customers: map[customer]int{}, byPolicy: tallies{}, byRoute: tallies{}, deadline: time.Now().Add(c.Timeout / 2)}
+	n := &counts{customers: map[customer]int{}, byPolicy: tallies{}, byRoute: tallies{}, keptLowAt: tallies{}}
+	n.deadline = time.Now().Add(c.Timeout / 2)
 	if err := c.countCustomers(n); err != nil {
 		return nil, fmt.Errorf("count customers: %w", err)
 	}
@@ -123,12 +125,27 @@ func (c *Change) countQuotas(n *counts) error {
 		case r.Balance != nil:
 			if c.loses(func(set *policy.Set) bool { return set.SpendsBalance(r.Balance.Name) }) {
 				n.byPolicy.add(r.Balance.Name.Policy, "balance", 1)
+			} else if c.missesLowAt(r.Balance) {
+				n.keptLowAt.add(r.Balance.Name.Policy, "balance", 1)
 			}
 		case r.Label != nil && r.Label.Policy.Name != policy.KeyQuota:
 			c.countPeriod(n, quota.ID(key[1:]), r, book)
 		}
 		return true, nil
 	})
+}
+
+// missesLowAt reports whether the change gives a balance's policy a new low_at, while the balance has none or the previous one.
+// A balance stores its threshold, because the state machine reads no settings.
+func (c *Change) missesLowAt(b *quota.Balance) bool {
+	if c.Before == nil {
+		return false
+	}
+	before, after := c.Before.Configured(b.Name.Policy), c.After.Configured(b.Name.Policy)
+	if before == nil || after == nil || after.LowAt == 0 || after.LowAt == before.LowAt {
+		return false
+	}
+	return b.LowAt == quota.NeverLow || b.LowAt == before.LowAt
 }
 
 // countPeriod counts a quota that is lost while its present window is in use.

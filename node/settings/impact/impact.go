@@ -106,6 +106,13 @@ func (c *Change) policyNotes(n *counts) (notes []string) {
 		notes = append(notes, fmt.Sprintf("the route %s is removed from quotas that count by route: %s. Under another name, a route gets new quotas",
 			name, n.phrase(n.byRoute[name], "loses its route", "lose their route")))
 	}
+	for _, name := range slices.Sorted(maps.Keys(n.keptLowAt)) {
+		p := c.After.Configured(name)
+		notes = append(notes, fmt.Sprintf("limits.policies.%[1]s.low_at applies only to new balances: %[2]s. For each one that "+
+			"`sluice balance list ORGANIZATION --policy %[1]s` shows, run `sluice balance create ORGANIZATION %[1]s --low-at %[3]d` with its "+
+			"--owner, --key-id or --check-key", p.Name,
+			n.phrase(n.keptLowAt[name], "keeps its threshold, or has none", "keep their thresholds, or have none"), p.LowAt))
+	}
 	return notes
 }
 

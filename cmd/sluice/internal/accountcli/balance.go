@@ -143,7 +143,7 @@ type balanceCreateCommand struct {
 	orgArgument
 	Policy string `arg:"" help:"Name of the policy that spends the balance."`
 	subjectFlags
-	LowAt     *int64  `placeholder:"AMOUNT" help:"Amount at which the event balance.low is written (default: the policy's low_at)."`
+	LowAt     *int64  `placeholder:"AMOUNT" help:"Amount at which the event balance.low is written (default: a new balance copies the policy's low_at)."`
 	Refill    *string `placeholder:"AMOUNT" help:"Amount that is granted for each period, and expires with it. none ends the refill; this period's credits stay."`
 	Window    string  `placeholder:"PERIOD" help:"Period of the refill: day, week, month or year (default: month, even if the refill has another period)."`
 	AnchorDay *int64  `placeholder:"DAY" help:"Day on which the refill's periods begin (default: the owner's). An unchanged window keeps its day."`
