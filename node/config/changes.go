@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"sluice/authapi/policy"
+	"sluice/node/config/routes"
 	"sluice/node/internal/finding"
 )
 
@@ -38,6 +39,11 @@ func (c *Config) ownResourceFindings(next *Config) []Finding {
 		note += " If a route's rule requires one of their scopes, only another issuer can now grant it."
 	}
 	return []Finding{finding.New("scopes.resources", note, "")}
+}
+
+// takeoverFindings returns what requests lose because a new route of next takes them from a route of c.
+func (c *Config) takeoverFindings(next *Config) []Finding {
+	return routes.Written{Routes: c.Routes, Origins: c.origins}.TakeoverFindings(routes.Written{Routes: next.Routes, Origins: next.origins})
 }
 
 // bucketFindings returns a note for each policy whose counters restart at zero after the change from c to next. A bucket's identity

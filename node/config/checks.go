@@ -52,7 +52,8 @@ var checks = []check{
 	{"a route may surprise", inForce(func(c *Config) []Finding { return routes.Findings(c.Routes, c.APIHosts) })},
 	{"an empty list of credentials reads the default places", inForce(func(c *Config) []Finding { return routes.CredentialFindings(c.Routes, c.origins) })},
 	{"a route leads around a guard", inForce((*Config).bypassFindings)},
-	{"routes turn the console off", inForce((*Config).consoleFindings)},
+	{"a new route takes paths from another", compared((*Config).takeoverFindings)},
+	{"routes turn the console off", once((*Config).consoleFindings)},
 	{"a host has no certificate", inForce((*Config).uncoveredHostFindings)},
 	{"strangers can get in", inForce((*Config).doorFindings)},
 	{"accounts have other scopes than it seems", inForce((*Config).selfServiceFindings)},
@@ -139,6 +140,16 @@ func CheckTitles() (titles []string) {
 // inForce adapts a check of the values that decide requests, wherever they were written.
 func inForce(run func(*Config) []Finding) func(*Inputs) []Finding {
 	return func(in *Inputs) []Finding { return run(&in.Live.Config) }
+}
+
+// once is like inForce, but a change has the findings only if the previous settings had none.
+func once(run func(*Config) []Finding) func(*Inputs) []Finding {
+	return func(in *Inputs) []Finding {
+		if in.Before != nil && len(run(&in.Before.Config)) > 0 {
+			return nil
+		}
+		return run(&in.Live.Config)
+	}
 }
 
 // ofFile adapts a check of the node's own configuration, which live settings cannot cure.

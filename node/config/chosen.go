@@ -117,9 +117,12 @@ func (c *Config) chosenFindings() (found []Finding) {
 					add(": only an issuer's tokens have that claim, so API keys and anonymous callers share one counter",
 						`to leave them out, set layers = ["user"]`)
 				}
-			case kind == route.ChoiceHeader:
-				add(": under forward auth, Traefik and Envoy must forward that header, or all requests share one counter;",
-					"add "+name+" to Traefik's authRequestHeaders, to Envoy's allowed_headers, or to the list decisive in haproxy.lua")
+			case kind != route.ChoiceHeader:
+			case !c.Limits.Policies[i].tellsCallersApart():
+				add(": all requests without that header share one counter, so such callers can lock each other out.",
+					`To count them apart, add "address" to by. Under forward auth, `+forwardingCure(name)+".")
+			case routes.UsesForwardAuth(c.Routes):
+				add(": under forward auth, "+forwardingCure(name), "")
 			}
 			_, lacking := p.RoutesBySegment(d, m.Routes())
 			if len(lacking) > 0 {
@@ -129,4 +132,10 @@ func (c *Config) chosenFindings() (found []Finding) {
 		}
 	}
 	return found
+}
+
+// forwardingCure says how a header gets from a proxy to its check.
+func forwardingCure(name string) string {
+	return "Traefik and Envoy must forward that header: add " + name +
+		" to Traefik's authRequestHeaders, to Envoy's allowed_headers, or to the list decisive in haproxy.lua"
 }

@@ -113,3 +113,23 @@ func TestPolicies_ByAClaim(t *testing.T) {
 		}
 	}
 }
+
+func TestPolicies_ByAHeaderThatCallersLack(t *testing.T) {
+	t.Parallel()
+	const gateway = "upstream = 'http://127.0.0.1:1'\n"
+	for _, test := range []struct {
+		by, route       string
+		shared, proxies bool
+	}{
+		{"'header:Cookie'", gateway, true, true},
+		{"'header:Cookie', 'route'", "", true, true},
+		{"'header:Cookie', 'address'", gateway, false, false},
+		{"'key', 'header:Cookie'", "", false, true},
+	} {
+		live := mustOverlay(t, Default(), openRoute+test.route+"[[limits.policies]]\nname = 'p'\nlimit = 9\nwindow = '1m'\nby = ["+test.by+"]")
+		got := strings.Join(finding.Texts(live.Config.chosenFindings()), "\n")
+		if strings.Contains(got, "without that header share one counter") != test.shared || strings.Contains(got, "must forward") != test.proxies {
+			t.Errorf("%+v: got %q", test, got)
+		}
+	}
+}

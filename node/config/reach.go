@@ -2,14 +2,23 @@ package config
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 
+	"sluice/node/config/netname"
 	"sluice/node/config/routes"
 	"sluice/node/internal/finding"
 )
 
 // This file has the checks of limits that count other callers than their author expects.
+
+// tellsCallersApart reports whether the policy has a dimension in which different callers have different values.
+func (p *PolicyConfig) tellsCallersApart() bool {
+	return slices.ContainsFunc(p.By, func(d string) bool {
+		return slices.Contains([]string{"address", "key", "owner", "user", "organization", "check", "descriptor"}, d)
+	})
+}
 
 // exemptFindings names the policies through which other callers can cause a 429 for an exempt network.
 func (c *Config) exemptFindings() []Finding {
@@ -19,10 +28,7 @@ func (c *Config) exemptFindings() []Finding {
 	var shared []string
 	for _, p := range c.Limits.Policies {
 		// Exempt networks skip a policy by address. The other dimensions give them their own counter, or count no requests.
-		apart := slices.ContainsFunc(p.By, func(d string) bool {
-			return slices.Contains([]string{"address", "key", "owner", "user", "organization", "check", "descriptor"}, d)
-		})
-		if !apart && !p.Shadow {
+		if !p.tellsCallersApart() && !p.Shadow {
 			shared = append(shared, p.Name)
 		}
 	}
@@ -57,11 +63,23 @@ func (c *Config) newAnonymousFindings(next *Config) (found []Finding) {
 	}
 	for i, r := range next.Routes {
 		known := slices.ContainsFunc(c.Routes, func(old routes.Entry) bool { return old.Name == r.Name && anonymous(old) })
-		if anonymous(r) && !r.AnonymousLimit.IsSet() && !known {
+		if anonymous(r) && !r.AnonymousLimit.IsSet() && !known && !next.admitsOnlyExempt(&r) {
 			found = append(found, finding.New(routes.Key(i)+".anonymous_limit",
 				fmt.Sprintf("The route %s admits anonymous requests, but an address may send only %d a minute to all such routes together.", r.Name, limit.Limit),
 				`For health checks, assets or webhooks, add anonymous_limit = { limit = 600, window = "1m" } to the route.`))
 		}
 	}
 	return found
+}
+
+// admitsOnlyExempt reports whether each of a route's allowed_networks is within an exempt network.
+func (c *Config) admitsOnlyExempt(r *routes.Entry) bool {
+	if r.AllowedNetworks == nil {
+		return false
+	}
+	exempt, _ := netname.Prefixes(c.Limits.ExemptNetworks) // both lists are valid
+	allowed, _ := netname.Prefixes(*r.AllowedNetworks)
+	return !slices.ContainsFunc(allowed, func(a netip.Prefix) bool {
+		return !slices.ContainsFunc(exempt, func(e netip.Prefix) bool { return e.Bits() <= a.Bits() && e.Contains(a.Addr()) })
+	})
 }

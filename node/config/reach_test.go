@@ -57,6 +57,8 @@ func TestAnonymousRoute_GetsOneNoteWhenItIsAdded(t *testing.T) {
 		"with its own limit":       {after: open + "anonymous_limit = { limit = 10 }"},
 		"with another basic limit": {after: "limits.anonymous.limit = 600\n" + open},
 		"guarded":                  {after: guarded},
+		"only exempt networks":     {after: "limits.exempt_networks = ['10.0.0.0/8']\n" + open + "allowed_networks = ['10.1.0.0/16', '10.2.0.1']"},
+		"a wider network":          {after: "limits.exempt_networks = ['10.0.0.0/16']\n" + open + "allowed_networks = ['10.0.0.0/8']", want: 1},
 	} {
 		own := loadWith(t, tt.own)
 		in := Inputs{Own: &own, Before: mustOverlay(t, own, tt.before), Live: mustOverlay(t, own, tt.after)}

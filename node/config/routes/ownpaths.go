@@ -28,7 +28,7 @@ func ownHost(apiHosts []string, host, path string) bool {
 // Findings says what in valid routes may surprise.
 func Findings(list []Entry, apiHosts []string) (found []finding.Finding) {
 	byHost := slices.IndexFunc(list, func(r Entry) bool { return r.Host != "" })
-	if byHost >= 0 && usesForwardAuth(list) {
+	if byHost >= 0 && UsesForwardAuth(list) {
 		key := Key(byHost) + ".host"
 		found = append(found, finding.New(key, key+": rules differ by host, so a proxy that asks Sluice has to name the host that it uses itself, "+
 			"as nginx does with $host and not with $http_host", "docs/protect/proxies.md"))
@@ -61,8 +61,8 @@ func Findings(list []Entry, apiHosts []string) (found []finding.Finding) {
 	return slices.Concat(found, preflightFindings(list), headFindings(list), hiddenCallFindings(list, apiHosts))
 }
 
-// usesForwardAuth reports whether a route can serve only a proxy's checks. The gateway uses a route without an upstream for the metadata.
-func usesForwardAuth(list []Entry) bool {
+// UsesForwardAuth reports whether a route can serve only a proxy's checks. The gateway uses a route without an upstream for the metadata.
+func UsesForwardAuth(list []Entry) bool {
 	return slices.ContainsFunc(list, func(r Entry) bool { return !r.gateway() && !below(r.Path, route.MetadataPath) })
 }
 
@@ -171,8 +171,8 @@ func ConsoleFindings(list []Entry, apiHosts []string, console authapi.ConsoleCon
 	}
 	for _, host := range apiHosts {
 		if r := console.Rival(m.Routes(), []byte(host), true); r != nil {
-			cause := fmt.Sprintf("routes[%d] lets browsers open pages on %s, and turns the users' console (/console) off there, %s", r.Index, host, why)
-			return []finding.Finding{finding.New(Key(r.Index), cause, cure)}
+			cause := fmt.Sprintf("the route %s lets browsers open pages on %s, and turns the users' console (/console) off there, %s", r.Name, host, why)
+			return []finding.Finding{finding.New("console.host", cause, cure)}
 		}
 	}
 	return nil

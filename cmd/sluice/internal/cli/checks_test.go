@@ -119,6 +119,10 @@ var checkSamples = map[string]checkSample{
 	"an anonymous route has the default limit": {
 		says: "may send only 10 a minute", before: []string{}, live: strings.Replace(sampleRoute, "['*']", "['*'], anonymous = true", 1),
 	},
+	"a new route takes paths from another": {
+		says: "has no rule for POST", before: []string{sampleRoute},
+		live: sampleRoute + "[[routes]]\npath = '/app/page'\nparent = 'app'\nrules = [{ methods = ['GET'] }]",
+	},
 	"a price is not what it seems": {
 		says: "cost_default is not set", live: sampleRoute + samplePolicy + "by = ['key']\nroutes = ['app']\ncost_fields = ['usage.total_tokens']",
 	},
