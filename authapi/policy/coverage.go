@@ -130,3 +130,18 @@ func (p *Limit) sells() bool {
 	// All customers share a bucket that is only by route, and a client gets a new bucket with each new address or value.
 	return p.Rule.IsQuota(true) && !p.common() && !p.strangersChoose()
 }
+
+// UnsharedPlanWarning returns the warning for giving a plan to an organization that is one customer. It returns "" if there is no such
+// plan, or if a policy counts the requests of all that customer's keys together.
+func UnsharedPlanWarning(set *Set, plan string) string {
+	plan = set.PlanName(plan)
+	shares := func(p *Limit) bool {
+		apart := slices.ContainsFunc(p.by, func(d Dimension) bool { return d != ByOrganization && d != ByOwner && d != ByRoute })
+		return p.ofOrganization() && !apart && !p.Shadow && !p.isSlots() && emptyOrHas(p.plans, plan)
+	}
+	if !set.HasPlan(plan) || slices.ContainsFunc(set.policies.configured, shares) {
+		return ""
+	}
+	return fmt.Sprintf("the plan %s counts each key and each user separately, so a second key gets the whole limit again: "+
+		`to make them share a limit, add a policy with by = ["organization"] and plans = [%[1]q]`, plan)
+}

@@ -10,6 +10,7 @@ import (
 )
 
 // This file decides who gets warnings. Some of them show which routes are free, so customers and strangers get none.
+// They learn only which of their own keys and invitations a member has left behind.
 
 const scopeManageKeys = "api-keys:manage"
 
@@ -23,21 +24,26 @@ func (c *comparison) organization(id string) *state.Organization {
 }
 
 func (c *comparison) isWarnedOf(org *state.Organization) bool {
+	if !c.manages(org) {
+		return false
+	}
+	// A seller's admin who forgets to name the seller changes the personal organization, and needs a warning most.
+	return c.caller == nil || org.Seller || (c.caller.UserID != "" && c.administersSeller(c.caller.UserID))
+}
+
+// manages reports whether the caller manages all keys of an organization.
+func (c *comparison) manages(org *state.Organization) bool {
 	p := c.caller
 	switch {
 	case p == nil:
 		return true
-	case p.Method == credential.MethodAPIKey: // the seller's backend
-		manages := p.Owner == "" && !p.IsTest() && state.ScopeAllows(p.Scopes, scopeManageKeys)
-		return manages && org.Seller && p.OrganizationID == org.ID
+	case p.Method == credential.MethodAPIKey: // a backend
+		return p.Owner == "" && !p.IsTest() && state.ScopeAllows(p.Scopes, scopeManageKeys) && p.OrganizationID == org.ID
 	case p.UserID == "":
 		return false
 	}
-	if m, err := c.from.Membership(org.ID, p.UserID); err != nil || !administers(m) {
-		return false
-	}
-	// A seller's admin who forgets to name the seller changes the personal organization, and needs a warning most.
-	return org.Seller || c.administersSeller(p.UserID)
+	m, err := c.from.Membership(org.ID, p.UserID)
+	return err == nil && administers(m)
 }
 
 func (c *comparison) administersSeller(userID string) bool {

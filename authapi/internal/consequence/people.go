@@ -13,10 +13,11 @@ import (
 const maxListed = 1000
 
 func (c *comparison) ofMember(orgID, userID string) func() {
-	org := c.organization(orgID)
-	if org == nil {
+	org, err := organization.Read(c.from, orgID)
+	if err != nil || org == nil || !c.manages(org) {
 		return nil
 	}
+	seesRoutes := c.isWarnedOf(org)
 	before, err := c.from.Membership(orgID, userID)
 	if err != nil {
 		return nil
@@ -33,7 +34,7 @@ func (c *comparison) ofMember(orgID, userID string) func() {
 		if lostKeys {
 			c.warnOfInvitees(userID, "the invitations that the user has sent can no longer be accepted", c.invitationsFrom(userID, orgID))
 		}
-		if after != nil {
+		if after != nil && seesRoutes {
 			r := c.risks()
 			r.addMember(org, after)
 			r.addGuards(org, after)

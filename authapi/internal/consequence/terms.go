@@ -164,6 +164,9 @@ func (c *comparison) ofOrganization(id string) func() {
 		if after.Plan != before.Plan {
 			r := c.risks()
 			r.addPlan(before, after)
+			if !after.Seller { // a seller's keys belong to many customers
+				r.Add(after.ID, policy.UnsharedPlanWarning(c.set, after.Plan))
+			}
 			c.warnOfRoutes(r)
 		}
 	}

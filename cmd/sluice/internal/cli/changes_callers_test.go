@@ -88,6 +88,25 @@ func TestChanges_OnlySellersAreWarned(t *testing.T) {
 	backend.warns("key create k --scope api-keys:manage", inherits)
 }
 
+func TestChanges_CustomerLearnsOfAColleaguesKeys(t *testing.T) {
+	t.Parallel()
+	s := openShop(t, startShopNode(t), 0)
+	s.run("settings apply --yes " + s.file(strings.Replace(shopSettings, `, plans = ["free"]`, "", 1))) // a viewer can write to app
+	boss, colleague := nodetest.SignUp(t, s.member, "boss"), nodetest.SignUp(t, s.member, "colleague")
+	team, _ := s.post(boss.Token, "organizations", `{"name": "team"}`)
+	member := "organizations/" + team + "/members/" + colleague.ID
+	s.do("member add " + team + " colleague --role admin")
+	key, _ := s.post(colleague.Token, "api-keys", fmt.Sprintf(`{"name": "k", "organization_id": %q, "scopes": ["events:read"]}`, team))
+
+	got := s.warnings(boss.Token, "PATCH", member, `{"role": "viewer"}`)
+	s.says("a new role", got, "still work: "+key, true)
+	s.says("a new role", got, "route", false)
+	s.says("a removal", s.warnings(boss.Token, "DELETE", member, ""), "still work: "+key, true)
+
+	s.do("member add " + team + " colleague --role viewer")
+	s.says("a viewer who leaves", s.warnings(colleague.Token, "DELETE", member, ""), key, false)
+}
+
 // After a plain sign-in, commands act in the personal organization.
 func TestChanges_OwnerInTheWrongOrganization(t *testing.T) {
 	t.Parallel()

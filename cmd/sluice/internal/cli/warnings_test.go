@@ -259,6 +259,23 @@ func TestWarnings_APlanThatNoQuotaCounts(t *testing.T) {
 	n.warns("owner set acme --clear plan")
 }
 
+func TestWarnings_APlanThatEachKeyGetsAgain(t *testing.T) {
+	t.Parallel()
+	const policy = "[[limits.policies]]\nname = 'shared'\nlimit = 5\nwindow = '1m'\n"
+	n := startWarnedNode(t)
+	setPlan := "org set-plan " + nodetest.SignUp(t, n.member, "ada").Org
+	for more, shared := range map[string]bool{
+		"by = ['organization']": true, "by = ['organization']\nplans = ['pro']": true, "by = ['owner']": true,
+		"by = ['organization']\nplans = ['max']": false, "by = ['organization']\nshadow = true": false, "by = ['organization', 'key']": false,
+	} {
+		n.apply("", policy+more)
+		_, stderr := n.run(setPlan + " pro")
+		n.says(more, stderr, `by = ["organization"] and plans = ["pro"]`, !shared)
+		n.warns(setPlan + " pro")
+		n.warns(setPlan + " --none")
+	}
+}
+
 func TestWarnings_ConfigCheckJudgesTheSettingsInForce(t *testing.T) {
 	t.Parallel()
 	n := startWarnedNode(t)
