@@ -1,6 +1,12 @@
 package edge
 
-import "sluice/authapi/web"
+import (
+	"bytes"
+	"encoding/base64"
+
+	"sluice/authapi/internal/header"
+	"sluice/authapi/web"
+)
 
 // This file passes a verified token on to the application. It is apart from the identity headers, because policies can count by those.
 
@@ -20,4 +26,23 @@ func (c *Call) setAuthorization(h web.HeaderSetter) {
 	}
 	h.SetCanonical(headerAuthorization, value)
 	c.buf.scratch = value[:0]
+}
+
+// returnAuthorization gives a trusted proxy the client's Authorization back, because the proxy replaces that header with the check's.
+// The check over gRPC leaves the header alone, and so needs no copy.
+func (c *Call) returnAuthorization(h web.HeaderSetter) {
+	lines := c.Header.Values(header.Authorization)
+	if len(lines) == 1 && c.Client.Trusted && c.described.asked == nil && !c.holdsOwnSecret(lines[0]) {
+		h.SetCanonical(headerAuthorization, lines[0])
+	}
+}
+
+// holdsOwnSecret reports whether a line of Authorization has a key or a token of Sluice: alone, after a scheme, or in HTTP Basic.
+func (c *Call) holdsOwnSecret(line []byte) bool {
+	text := line[bytes.LastIndexAny(line, " \t")+1:]
+	decoded, _ := base64.StdEncoding.AppendDecode(c.buf.scratch[:0], text) // other schemes yield bytes that match nothing
+	c.buf.scratch = decoded[:0]
+	name, password, _ := bytes.Cut(decoded, []byte(":"))
+	store := c.edge.credentials
+	return store.MeantForSluice(text) || store.MeantForSluice(name) || store.MeantForSluice(password)
 }

@@ -167,6 +167,8 @@ func handleVerify(c *Call) error {
 	c.setIdentity(h)
 	if c.to.need.Access.OwnsAuthorization { // even without a token, so that the proxy replaces the client's value
 		c.setAuthorization(h)
+	} else if c.to.places.None() {
+		c.returnAuthorization(h)
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package gateway_test
 
 import (
 	"crypto/sha256"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -135,4 +136,39 @@ func TestNoCredentials(t *testing.T) {
 		}
 	}
 	e.WantEveryWay("a subprotocol", e.EveryWay("GET", path, "Sec-WebSocket-Protocol", "sluice.token.wrong"), 200, "")
+}
+
+// The shipped proxy files replace Authorization with the check's.
+func TestNoCredentials_CheckReturnsTheSitesAuthorization(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartGateway(t, echoHeader, func(c *authapi.Config, r *authapi.Route) {
+		apitest.TrustLoopback(c)
+		c.Limit.Anonymous = apitest.Rule(1000)
+		open := []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}}
+		r.NoCredentials, r.Rules = true, open
+		c.Routes = append(c.Routes, authapi.Route{Name: "keys", PathPrefix: "/keys", Credentials: []string{"x-api-key"}, Rules: open},
+			authapi.Route{Name: "tokens", PathPrefix: "/tokens", NoCredentials: true, ForwardToken: true, Rules: open})
+	})
+	key := e.PutKey(nil, "*")
+	basic := func(text string) string { return "Basic " + base64.StdEncoding.EncodeToString([]byte(text)) }
+	for _, tt := range []struct {
+		path, sent string
+		returned   bool
+	}{
+		{"/api/v1/events", "Bearer the-sites-own", true}, {"/api/v1/events", basic("ada:secret"), true}, {"/api/v1/events", "Digest a=b, c=d", true},
+		{"/api/v1/events", "Bearer " + key, false}, {"/api/v1/events", key, false},
+		{"/api/v1/events", basic("ada:" + key), false}, {"/api/v1/events", basic(key + ":"), false},
+		{"/keys", "Bearer the-sites-own", false}, {"/tokens", "Bearer the-sites-own", false},
+	} {
+		want := ""
+		if tt.returned {
+			want = tt.sent
+		}
+		responses := e.EveryWay("GET", tt.path, "Authorization", tt.sent)
+		for _, way := range []string{"forwarded", "nginx", "envoy"} {
+			if a := responses[way]; a.Status != 200 || a.Header.Get("Authorization") != want {
+				t.Errorf("%+v, %s: got %d with %q, want 200 with %q", tt, way, a.Status, a.Header.Get("Authorization"), want)
+			}
+		}
+	}
 }

@@ -42,6 +42,8 @@ static_resources:
                   name: clients
                   # The application needs no credential. Done behind the filters, so that the check has them.
                   # Add cookie if the application has no cookies itself. Otherwise it sees Sluice's; the check over gRPC removes just those.
+                  # A site with its own login needs authorization. If all its routes have credentials = [], take that name off this list.
+                  # If only some have, use the check over gRPC.
                   request_headers_to_remove: [authorization, x-api-key]
                   virtual_hosts:
                     - name: app
