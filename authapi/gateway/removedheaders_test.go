@@ -26,7 +26,7 @@ func TestRemovedHeaders_AreLoggedOnce(t *testing.T) {
 	})
 	for range 3 {
 		got := e.Do("GET", path, "", "X-Auth-Token", secret, "X_Auth_Token", secret, "X-Forwarded-Prefix", secret, "X-Auth-User", secret,
-			"X-Forwarded-For", "192.0.2.1", "X-Real-IP", secret, "X-Key", "", "X-API-Key", "", "X-Own", "kept")
+			"X-Forwarded-For", "192.0.2.1", "X-Real-IP", secret, "X-Key", "", "X-API-Key", "", "X-Own", "kept", "X-Forwarded-Retry", "1")
 		if got.Status != 200 || strings.Contains(fmt.Sprint(got), secret) {
 			t.Fatalf("got %v, want a 200 without the reserved headers", got)
 		}

@@ -162,6 +162,7 @@ func Reserved(key []byte) bool {
 func Replaced(key []byte) bool {
 	for _, name := range [...]string{
 		"authorization", "x-api-key", "x-request-id", "forwarded", "x-real-ip", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto",
+		"x-forwarded-retry",
 	} {
 		if web.SameName(key, name) {
 			return true
