@@ -305,6 +305,11 @@ func TestSelfService_ExplainsItself(t *testing.T) {
 	key := s.KeyWith(p.Token, p.Org, apitest.Object{"owner": "acme"})
 	wantText(t, s.Send("GET", "/admin", s.staff.Token, nil).Body, "scopes.self_service", "sign in to that organization")
 	s.Want(s.Send("GET", "/admin", apitest.SecretOf(key), nil), 403, "insufficient_scope")
+	team := s.Team(p)
+	inTeam, _ := s.SpeaksFor(s.LoginFor(p, team), team)
+	if got := s.Send("GET", "/admin", inTeam, nil).Body; !strings.Contains(got, "scopes.self_service") || strings.Contains(got, "sign in to") {
+		t.Errorf("a session that has chosen its organization: got %s, want the cause without the advice to sign in", got)
+	}
 
 	for _, credential := range []string{p.Token, apitest.SecretOf(key)} {
 		report, err := s.Server.CheckCredential(credential)

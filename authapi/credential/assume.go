@@ -51,6 +51,7 @@ func (s *Store) AssumeUser(set *policy.Set, id, organization string) (*Entry, er
 		auth.Role = member.Role
 	}
 	cred := &Entry{Role: auth.Role, Lacks: s.Lacks(user), Principal: &Principal{Method: MethodJWT, UserID: id, OrganizationID: organization}}
+	cred.Personal = !auth.Chosen
 	cred.Payer, err = s.sessionPayer(set, claims, auth)
 	cred.Principal.SelfService = cred.Payer.IsSelfService()
 	return cred, err

@@ -29,6 +29,7 @@ type Entry struct {
 	madeFrom  *[32]byte // of a key's token: the SHA-256 of the key
 
 	ownerDisabled bool // see CheckHolder
+	Personal      bool // JWT: the session is for the user's personal organization
 	// Lacks is what a session's user must do first. CheckUse refuses the credential unless it is NoRequirement.
 	Lacks Requirement
 }
@@ -211,8 +212,9 @@ func (s *Store) lookupSession(set *policy.Set, cl *Claims, now time.Time) (*Entr
 	}
 	// Keep the claims' strings: the session's strings would keep its whole record in memory.
 	cred := &Entry{
-		ValidTo: min(cl.ExpiresAt, expires),
-		Role:    auth.Role,
+		ValidTo:  min(cl.ExpiresAt, expires),
+		Role:     auth.Role,
+		Personal: !auth.Chosen,
 		Principal: &Principal{
 			Method: MethodJWT, UserID: cl.UserID, SessionID: cl.SessionID, OrganizationID: org, ExpiresAt: cl.ExpiresAt, TokenID: cl.TokenID,
 		},

@@ -142,7 +142,7 @@ func (c caller) explainMissing(scope string, p *web.Problem) *web.Problem {
 	}
 	p = p.CausedBy(c.settings.SelfServiceSetting())
 	p.Detail += ": its organization has only the scopes in scopes.self_service"
-	if c.principal.Method == credential.MethodJWT { // all sessions get this, so that a refusal reads no memberships
+	if c.credential != nil && c.credential.Personal { // all personal sessions get this, so that a refusal reads no memberships
 		p.Detail += ". If you are a member of the organization that provides this API, sign in to that organization with its organization_id"
 	}
 	return p
