@@ -207,7 +207,7 @@ func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) 
 	n.wg.Go(func() { n.time.Run(n.ctx) })
 	n.replica = consensus.New(consensus.Config{
 		Self: n.data.NodeID, MaxStaleness: time.Duration(n.cfg.Auth.MaxStaleness), Log: n.log, Time: n.time, FSM: n.fsm,
-		Disks: n.disks, Network: n.network, Context: n.ctx, Spawn: n.wg.Go, Fail: n.fail,
+		Disks: n.disks, Network: n.network, Context: n.ctx, Spawn: n.wg.Go, Fail: n.fail, AdoptSettings: func() { n.settings.Adopt() },
 		TransferLeadership: func(ctx context.Context) error { return n.membership.TransferLeadership(ctx, "", peer.SpaceEnough) },
 	})
 	n.contents, err = contents.New(contents.Config{

@@ -86,6 +86,7 @@ type Config struct {
 	Spawn              func(func())                // starts a goroutine that the node waits for when it closes
 	Fail               func(error)                 // ends the node
 	TransferLeadership func(context.Context) error // transfers leadership to a voter with enough disk space
+	AdoptSettings      func()                      // puts the stored settings into force
 }
 
 // Replica is this node's part in the replicated log. It exists before Raft runs, so that callers get an answer while the cluster
@@ -122,7 +123,15 @@ func New(c Config) *Replica {
 	rp.proposer = newProposer(c.Self, rp.Running, peer.NewForwarder(c.Context, c.Network.Client()), c.Time.Now)
 	rp.proposer.fenceReason, rp.proposer.admit = c.Disks.fenceReason, c.Disks.admit
 	rp.proposer.level = c.FSM.Level
-	rp.freshness = newFreshness(rp.confirm, c.FSM.WaitApplied, c.MaxStaleness)
+	// The state is fresh only with its settings. Otherwise the requests that have waited for it would pass by the previous routes.
+	inForce := func(ctx context.Context, index uint64) error {
+		err := c.FSM.WaitApplied(ctx, index)
+		if err == nil {
+			c.AdoptSettings()
+		}
+		return err
+	}
+	rp.freshness = newFreshness(rp.confirm, inForce, c.MaxStaleness)
 	rp.barriers = newBarriers(func(ctx context.Context, cmd state.Command) (state.Result, error) {
 		r := rp.Running()
 		if r == nil {

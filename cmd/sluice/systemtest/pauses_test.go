@@ -7,7 +7,9 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net/http"
+	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -41,15 +43,17 @@ func TestPauses_Long(t *testing.T) {
 		"the leader is killed":           {3, func(p *pausing) { p.loseLeader(0) }},
 		"a single node pauses for 3.3 s": {1, func(p *pausing) { p.pauseAlone(3300 * time.Millisecond) }},
 		"a single node pauses for 10 s":  {1, func(p *pausing) { p.pauseAlone(10 * time.Second) }},
-		"a follower misses a revocation": {3, (*pausing).revokeDuringPause},
+		"a follower misses a revocation": {3, func(p *pausing) { p.missChange(http.StatusUnauthorized, p.revoke) }},
+		"a follower misses new settings": {3, func(p *pausing) { p.missChange(http.StatusForbidden, p.requireScope) }},
 		"two of three nodes are down":    {3, (*pausing).loseMajority},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			routes := fmt.Sprintf(`SLUICE_ROUTES=[{ name = "app", path = "/app", upstreams = [%q], rules = [{ methods = ["*"] }] }]`, startApplication(t))
+			upstream := startApplication(t)
+			routes := fmt.Sprintf(`SLUICE_ROUTES=[{ name = "app", path = "/app", upstream = %q, rules = [{ methods = ["*"] }] }]`, upstream)
 			variables := []string{routes, "SLUICE_LIMITS__USER__LIMIT=100000", "SLUICE_LIMITS__ANONYMOUS__LIMIT=100000"}
 			c := startCluster(t, options{nodes: trial.nodes, variables: variables})
-			p := &pausing{seller: &seller{control: control{c, t}}}
+			p := &pausing{seller: &seller{control: control{c, t}}, upstream: upstream}
 			for range *pauseRounds {
 				trial.run(p)
 				for node := 1; node <= trial.nodes; node++ {
@@ -62,7 +66,8 @@ func TestPauses_Long(t *testing.T) {
 
 type pausing struct {
 	*seller
-	logged atomic.Int64 // responses
+	upstream string
+	logged   atomic.Int64 // responses
 }
 
 // sent is one request of a steady client.
@@ -205,28 +210,51 @@ func (p *pausing) pauseAlone(lasts time.Duration) {
 	clients.finish("alone", true)
 }
 
-func (p *pausing) revokeDuringPause() {
+// missChange makes a change at the leader while a follower pauses. Each request that is sent to the follower after that must get the status.
+func (p *pausing) missChange(status int, change func(leader int, key apiKey)) {
 	leader := p.leading()
 	follower := p.othersThan(leader)[0]
+	p.applyRoute(leader, "")
 	key := p.newKey(follower, "", object{"limit": 1_000_000, "window_seconds": 60})
 	stop := p.steadily(key, time.Second/30, follower)
 	atAnyMoment()
-	var revoked time.Time
+	var changed time.Time
 	p.pause(follower, 10*time.Second, func() {
-		<-time.After(rand.N(8 * time.Second))
-		path := "/api/v1/api-keys/" + key.id
-		must(p.t, p.urls[leader-1], request{method: "DELETE", path: path, token: p.account.token}, http.StatusNoContent)
-		revoked = time.Now()
+		<-time.After(rand.N(6 * time.Second))
+		change(leader, key)
+		changed = time.Now()
+		<-time.After(time.Second)
 	})
 	<-time.After(time.Second)
 	all := stop()
 	before, _ := statuses(all)
-	after, _ := statuses(slices.DeleteFunc(all, func(s sent) bool { return s.at.Before(revoked) }))
+	after, _ := statuses(slices.DeleteFunc(all, func(s sent) bool { return s.at.Before(changed) }))
 	report := p.t.Logf
-	if before[http.StatusOK] == 0 || after[http.StatusUnauthorized] == 0 || len(after) > 1 {
+	if before[http.StatusOK] == 0 || after[status] == 0 || len(after) > 1 {
 		report = p.t.Errorf
 	}
-	report("all requests: %v; those after the revocation: %v", before, after)
+	report("all requests: %v; those after the change: %v", before, after)
+}
+
+func (p *pausing) revoke(leader int, key apiKey) {
+	must(p.t, p.urls[leader-1], request{method: "DELETE", path: "/api/v1/api-keys/" + key.id, token: p.account.token}, http.StatusNoContent)
+}
+
+func (p *pausing) requireScope(leader int, _ apiKey) { p.applyRoute(leader, `"events:write"`) }
+
+// applyRoute makes the route require these scopes. The further routes make the settings slow to compile.
+func (p *pausing) applyRoute(node int, scopes string) {
+	text := fmt.Sprintf("[[routes]]\nname = \"app\"\npath = \"/app\"\nupstream = %q\nrules = [{ methods = [\"*\"], scopes = [%s] }]\n", p.upstream, scopes)
+	for i := range 100 {
+		text += fmt.Sprintf("[[routes]]\nname = \"r%d\"\npath = \"/app/%[1]d\"\nparent = \"app\"\n", i)
+	}
+	file := filepath.Join(p.t.TempDir(), "settings.toml")
+	writeExample(p.t, file, text)
+	// The command fails if a node does not confirm the settings, although they are stored.
+	stdout, stderr, err := p.command(p.t, node, "settings", "apply", file, "--yes")
+	if shown := p.operate(p.t, node, "settings", "show"); strings.Contains(shown, "events:write") != (scopes != "") {
+		p.t.Fatalf("settings apply: %v\n%s%s", err, stdout, stderr)
+	}
 }
 
 func (p *pausing) loseMajority() {
