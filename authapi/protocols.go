@@ -31,6 +31,11 @@ func (s *Server) LimitDescriptors(domain string, list []Descriptor) (statuses []
 	return s.limits.LimitDescriptors(domain, list)
 }
 
+// LimitDescriptorsContext calls [ratelimit.Service.LimitDescriptorsContext].
+func (s *Server) LimitDescriptorsContext(ctx context.Context, domain string, list []Descriptor) (statuses []DescriptorStatus, over bool, err error) {
+	return s.limits.LimitDescriptorsContext(ctx, domain, list)
+}
+
 // DescriptorHeaders calls [ratelimit.Service.DescriptorHeaders].
 func (s *Server) DescriptorHeaders(statuses []DescriptorStatus) []HeaderPair {
 	return s.limits.DescriptorHeaders(statuses)

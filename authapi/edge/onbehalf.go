@@ -43,6 +43,15 @@ type Check struct {
 
 	notSought bool             // the limit for unknown credentials has kept LookUpAgain from catching up
 	wait      *waiting.Request // nil unless an attempt has failed for something that may come back
+	waitEnded time.Time
+}
+
+// Now returns the time at which the check's credential must be valid. service is the call that carries the check.
+func (q *Check) Now(service *Call) time.Time {
+	if q.wait != nil {
+		return q.waitEnded
+	}
+	return service.Now
 }
 
 // Detached returns a call without a request. It serves only for dry runs of OnBehalf.
@@ -96,7 +105,9 @@ func (c *Call) OnBehalf(q *Check) (policy.Standing, error) {
 	defer other.release()
 	q.record(other)
 	err := q.run(other, c.Credential)
-	if waiting.Helps(err) && !q.DryRun {
+	// The call has claimed its Idempotency-Key only if it knew the credential. Without the claim, a retry would open a second hold.
+	unclaimed := q.Hold > 0 && q.Credential == nil
+	if waiting.Helps(err) && !q.DryRun && !unclaimed {
 		err = c.awaitFor(q, err)
 	}
 	if !q.DryRun {

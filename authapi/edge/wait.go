@@ -73,7 +73,9 @@ func (c *Call) awaitFor(q *Check, failure error) error {
 	if q.wait == nil {
 		q.wait = c.newWait()
 	}
-	return cmp.Or(c.edge.room.Wait(q.wait, failure), policy.ErrMoved)
+	err := c.edge.room.Wait(q.wait, failure)
+	q.waitEnded = c.edge.clock()
+	return cmp.Or(err, policy.ErrMoved)
 }
 
 // readClockAgain follows a wait, during which a token may have expired, or a window ended.
@@ -109,20 +111,31 @@ func (c *Call) checkClient() error {
 	return nil
 }
 
-// Retry is for a call that asks about limits alone. It calls attempt again while waiting may cure its error, for as long as a
-// check waits. After an error, attempt must have spent nothing. done is closed when the client leaves, and may be nil.
+// Retry is for a handler that asks about limits alone. It calls attempt again while waiting may cure its error, for as long as a
+// check waits. After an error, attempt must have spent nothing.
+func (c *Call) Retry(attempt func() error) error {
+	return c.edge.retry(attempt, c.newWait)
+}
+
+// Retry is [Call.Retry] for a call over gRPC. done is closed when the client leaves, and may be nil.
 func (e *Edge) Retry(done <-chan struct{}, attempt func() error) error {
 	began := e.clock()
-	var request *waiting.Request
+	return e.retry(attempt, func() *waiting.Request {
+		return waiting.NewRequest(waiting.Brief, e.clock().Sub(began), "", func() bool { return isClosed(done) })
+	})
+}
+
+func (e *Edge) retry(attempt func() error, newWait func() *waiting.Request) error {
+	var wait *waiting.Request
 	for {
 		err := attempt()
 		if !waiting.Helps(err) {
 			return err
 		}
-		if request == nil {
-			request = waiting.NewRequest(waiting.Brief, e.clock().Sub(began), "", func() bool { return isClosed(done) })
+		if wait == nil {
+			wait = newWait()
 		}
-		if err := e.room.Wait(request, err); err != nil {
+		if err := e.room.Wait(wait, err); err != nil {
 			return err
 		}
 	}

@@ -101,6 +101,36 @@ func TestWait_ForTheLimiter(t *testing.T) {
 	}
 }
 
+// TryTake leaves each decision to Take.
+func (l *undecidedOnce) TryTake([]limiter.Charge, []limiter.Verdict) (limiter.Outcome, bool) {
+	return 0, true
+}
+
+func TestWait_CheckAPI(t *testing.T) {
+	t.Parallel()
+	limits := &undecidedOnce{cost: 7}
+	e := apitest.Start(t, func(c *authapi.Config) { limits.Limits, c.Limits = c.Limits, limits })
+	limits.reason.Store(uint32(limiter.ReasonHorizon))
+	a := e.Send("POST", "/api/v1/limits/check", e.PutKey(nil, "limits:check"), apitest.Object{"key": "a", "limit": 10, "window_seconds": 60, "cost": 7})
+	if got := a.Object(t); got["allowed"] != true || got["remaining"] != 3.0 || limits.reason.Load() != 0 {
+		t.Errorf("got %v, want one charge after one undecided attempt", got)
+	}
+}
+
+// A hold needs the claim of its Idempotency-Key, which a call with an unknown credential has not made.
+func TestWait_NotForAHoldOfAnUnknownKey(t *testing.T) {
+	t.Parallel()
+	e := apitest.Start(t, func(c *authapi.Config) { apitest.UseLog(t, c) })
+	unknown, _ := apitest.NewKey()
+	service, before := e.PutKey(nil, "*"), e.Cluster.CatchUps()
+	e.Cluster.SetUnavailable(state.ErrUnavailable)
+	defer e.Cluster.SetUnavailable(nil)
+	e.Want(e.Send("POST", "/api/v1/keys/verify", service, apitest.Object{"credential": unknown, "hold": 5}, "Idempotency-Key", "a"), 503, "")
+	if got := e.Cluster.CatchUps() - before; got != 1 {
+		t.Errorf("the call has tried %d times to catch up, want once", got)
+	}
+}
+
 // A seller's own call spends nothing, so the check of its customer's key may be the first to meet the mark.
 func TestWait_CheckOfAService(t *testing.T) {
 	t.Parallel()

@@ -26,7 +26,7 @@ type rateLimits struct {
 }
 
 // ShouldRateLimit implements the service.
-func (r *rateLimits) ShouldRateLimit(_ context.Context, req *ratelimitv3.RateLimitRequest) (*ratelimitv3.RateLimitResponse, error) {
+func (r *rateLimits) ShouldRateLimit(ctx context.Context, req *ratelimitv3.RateLimitRequest) (*ratelimitv3.RateLimitResponse, error) {
 	list := make([]authapi.Descriptor, 0, min(len(req.GetDescriptors()), authapi.MaxDescriptors+1))
 	hits := int64(max(req.GetHitsAddend(), 1))
 	for i, from := range req.GetDescriptors() {
@@ -39,7 +39,7 @@ func (r *rateLimits) ShouldRateLimit(_ context.Context, req *ratelimitv3.RateLim
 		}
 		list = append(list, d)
 	}
-	statuses, over, err := r.server.api.LimitDescriptors(req.GetDomain(), list)
+	statuses, over, err := r.server.api.LimitDescriptorsContext(ctx, req.GetDomain(), list)
 	if err != nil {
 		return nil, r.server.failure("ShouldRateLimit", err)
 	}

@@ -316,17 +316,17 @@ func (s *Service) lookUp(c *edge.Call, q *check) {
 	if c.CheckNetworks(&q.Check) != nil {
 		return
 	}
-	store := s.Credentials
-	lookUp := func() (*credential.Entry, error) { return store.Lookup(q.Settings, q.raw, q.Hash, false, c.Now) }
+	store, now := s.Credentials, q.Now(c)
+	lookUp := func() (*credential.Entry, error) { return store.Lookup(q.Settings, q.raw, q.Hash, false, now) }
 	cred, err := lookUp()
 	if errors.Is(err, credential.ErrUnknown) {
 		cred, err = c.LookUpAgain(&q.Check, lookUp)
 	}
 	if errors.Is(err, issuer.ErrMustAsk) && (q.Trusted || c.Principal.Owner == "" && store.Issuers().HasSeller(c.Principal.OrganizationID)) {
-		cred, err = store.AskIssuer(q.Settings, q.raw, q.Hash, c.Asker(q.Client), c.Now)
+		cred, err = store.AskIssuer(q.Settings, q.raw, q.Hash, c.Asker(q.Client), now)
 	}
 	if q.Credential, q.Failure = cred, err; err == nil {
-		store.Remember(cred, c.Now)
+		store.Remember(cred, now)
 	}
 }
 

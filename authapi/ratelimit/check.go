@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"sluice/authapi/edge"
+	"sluice/authapi/internal/waiting"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/limiter/calendar"
-	"sluice/raftfsm/state"
 )
 
 const (
@@ -174,10 +174,24 @@ func (s *Service) decideChecks(c *edge.Call, set *policy.Set, buf *checkBuffers,
 		buf.subject = policy.AppendCheck(buf.subject[:0], of.ID, list[i].key)
 		slot.charge = policy.NewCharge(s.limits, slot.policy.Space, slot.rule, buf.subject, of, max(slot.cost, 1))
 	}
-	if buf.reader.atomic {
-		return s.decideTogether(set, buf, slots)
+	err = c.Retry(func() (err error) {
+		if buf.reader.atomic {
+			allowed, err = s.decideTogether(set, buf, slots)
+		} else {
+			allowed, err = s.decideEach(set, buf, slots)
+		}
+		return err
+	})
+	return allowed, err
+}
+
+// undecided returns the error of checks of which the limiter has left one undecided.
+func undecided(slots []checkSlot) error {
+	verdicts := make([]limiter.Verdict, len(slots))
+	for i := range slots {
+		verdicts[i] = slots[i].verdict
 	}
-	return s.decideEach(set, buf, slots)
+	return waiting.Undecided(verdicts)
 }
 
 // giveBack gives back what the checks that were just decided have spent.
@@ -352,7 +366,7 @@ func (ch *check) calendarWindow(wrong func(checkField, string)) int64 {
 
 // decideEach decides each check by itself. allowed says that all may pass. On an error nothing stays spent.
 func (s *Service) decideEach(set *policy.Set, buf *checkBuffers, slots []checkSlot) (allowed bool, err error) {
-	var waiting []int // in charges; only what needs another node allocates
+	var pending []int // in charges; only what needs another node allocates
 	buf.n = 0
 	for i := range slots {
 		slot := &slots[i]
@@ -367,13 +381,13 @@ func (s *Service) decideEach(set *policy.Set, buf *checkBuffers, slots []checkSl
 		at := buf.charge(i, slot)
 		outcome, wait := s.limits.TryTake(buf.charges[at:at+1], buf.verdicts[at:at+1])
 		if wait {
-			waiting = append(waiting, at)
+			pending = append(pending, at)
 		} else {
 			buf.verdicts[at].Outcome = outcome
 		}
 	}
-	if len(waiting) > 0 {
-		s.takeWaiting(buf.charges[:], buf.verdicts[:], waiting)
+	if len(pending) > 0 {
+		s.takeWaiting(buf.charges[:], buf.verdicts[:], pending)
 	}
 	outcome := limiter.Admitted
 	for at := range buf.n {
@@ -391,7 +405,7 @@ func (s *Service) decideEach(set *policy.Set, buf *checkBuffers, slots []checkSl
 				s.limits.Refund(buf.charges[at : at+1])
 			}
 		}
-		return false, state.ErrUnavailable
+		return false, undecided(slots)
 	}
 	return outcome == limiter.Admitted, nil
 }
@@ -425,7 +439,7 @@ func (s *Service) decideTogether(set *policy.Set, buf *checkBuffers, slots []che
 		}
 	}
 	if whole == limiter.Undecided {
-		return false, state.ErrUnavailable
+		return false, undecided(slots)
 	}
 	return whole == limiter.Admitted, nil
 }

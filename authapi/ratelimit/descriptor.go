@@ -1,6 +1,7 @@
 package ratelimit
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -57,6 +58,11 @@ var ErrDescriptor = errors.New("invalid descriptors")
 //
 // Errors: ErrDescriptor and state.ErrUnavailable. After an error nothing is spent.
 func (s *Service) LimitDescriptors(domain string, list []Descriptor) (statuses []DescriptorStatus, over bool, err error) {
+	return s.LimitDescriptorsContext(context.Background(), domain, list)
+}
+
+// LimitDescriptorsContext is LimitDescriptors for a caller that can leave. If ctx ends while the call waits, nothing is spent.
+func (s *Service) LimitDescriptorsContext(ctx context.Context, domain string, list []Descriptor) (statuses []DescriptorStatus, over bool, err error) {
 	began := s.clock()
 	defer func() { s.recordDescriptors(began, statuses, over, err) }()
 	if err := checkDescriptors(domain, list); err != nil {
@@ -65,7 +71,7 @@ func (s *Service) LimitDescriptors(domain string, list []Descriptor) (statuses [
 	if err := s.edge.AwaitStart(); err != nil {
 		return nil, false, err
 	}
-	err = s.edge.Retry(nil, func() (err error) {
+	err = s.edge.Retry(ctx.Done(), func() (err error) {
 		statuses, over, err = s.decideDescriptors(domain, list)
 		return err
 	})

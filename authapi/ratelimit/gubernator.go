@@ -214,7 +214,14 @@ func (s *Service) getRateLimits(ctx context.Context, c *edge.Call, of policy.Ten
 		}
 	}
 	// A reset cannot be undone, so the step that can fail the call comes first.
-	if err := s.edge.Retry(ctx.Done(), func() error { return s.takeRateLimits(b) }); err != nil {
+	take := func() error { return s.takeRateLimits(b) }
+	var err error
+	if c != nil {
+		err = c.Retry(take)
+	} else {
+		err = s.edge.Retry(ctx.Done(), take)
+	}
+	if err != nil {
 		return nil, err
 	}
 	s.rememberRateLimits(c, list)
