@@ -169,6 +169,7 @@ type routing struct {
 	// credentialHeaders are the headers that routes name for credentials, in lower case.
 	credentialHeaders map[string]bool
 	vary              [][]byte // see varyLists
+	forwardsTokens    bool     // some route has forward_token
 	// refusedPreflights has a warning for each route, by its slot. New settings begin without any, so a cure shows at once.
 	refusedPreflights []conn.Warning
 }
@@ -190,6 +191,7 @@ func (e *Edge) Use(set *policy.Set, proxies map[*route.CompiledRoute]Proxy) {
 	next.refusedPreflights = make([]conn.Warning, len(set.Routes())+1)
 	next.credentialHeaders = map[string]bool{}
 	for _, r := range set.Routes() {
+		next.forwardsTokens = next.forwardsTokens || route.ForwardsToken(r)
 		for _, name := range r.Places.Headers() {
 			next.credentialHeaders[name] = true
 		}

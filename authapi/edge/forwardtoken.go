@@ -28,6 +28,13 @@ func (c *Call) setAuthorization(h web.HeaderSetter) {
 	c.buf.scratch = value[:0]
 }
 
+// leavesAuthorization reports whether Authorization belongs to the application under forward auth. If any route forwards tokens, the
+// application may trust that header everywhere. Then only a route without any credential leaves it alone.
+func (c *Call) leavesAuthorization() bool {
+	places := c.to.places
+	return places.None() || (places.IgnoresAuthorization() && !c.routing.forwardsTokens)
+}
+
 // returnAuthorization gives a trusted proxy the client's Authorization back, because the proxy replaces that header with the check's.
 // The check over gRPC leaves the header alone, and so needs no copy.
 func (c *Call) returnAuthorization(h web.HeaderSetter) {

@@ -167,7 +167,7 @@ func handleVerify(c *Call) error {
 	c.setIdentity(h)
 	if c.to.need.Access.OwnsAuthorization { // even without a token, so that the proxy replaces the client's value
 		c.setAuthorization(h)
-	} else if c.to.places.None() {
+	} else if c.leavesAuthorization() {
 		c.returnAuthorization(h)
 	}
 	return nil

@@ -172,3 +172,20 @@ func TestNoCredentials_CheckReturnsTheSitesAuthorization(t *testing.T) {
 		}
 	}
 }
+
+func TestKeyHeaderAlone_CheckReturnsTheSitesAuthorization(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		places []string
+		want   string
+	}{{[]string{"x-api-key"}, "Bearer own"}, {[]string{"x-api-key", "basic"}, ""}, {[]string{"x-api-key", "scheme:Bearer"}, ""}} {
+		e := apitest.StartGateway(t, echoHeader, func(c *authapi.Config, r *authapi.Route) {
+			apitest.TrustLoopback(c)
+			r.Credentials = tt.places
+		})
+		a := e.Described("GET", "/api/v1/events", "X-API-Key", e.PutKey(nil, "*"), "Authorization", "Bearer own")
+		if got := a.Header.Get("Authorization"); a.Status != 200 || got != tt.want {
+			t.Errorf("%q: got %d with %q, want 200 with %q", tt.places, a.Status, got, tt.want)
+		}
+	}
+}

@@ -21,6 +21,9 @@ func (r *CompiledRoute) prepareAccess(from *Route) error {
 	return err
 }
 
+// ForwardsToken reports whether a route has [Route.ForwardToken], with or without upstreams.
+func ForwardsToken(r *CompiledRoute) bool { return r.access.ForwardsToken }
+
 // access returns the Access that is safe for every route that the path may lead to.
 func (p *place) access() (a Access) {
 	if p.route != nil {

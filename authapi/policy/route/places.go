@@ -84,6 +84,9 @@ func (p *Places) APIKey() bool { return p == nil || p.apiKey }
 // Authorization reports whether Authorization is always meant for Sluice. It must then hold Bearer or a listed scheme.
 func (p *Places) Authorization() bool { return p == nil || p.authorization }
 
+// IgnoresAuthorization reports whether the route reads no credential from Authorization, whatever its scheme.
+func (p *Places) IgnoresAuthorization() bool { return !p.Bearer() && len(p.schemes) == 0 }
+
 // Basic reports whether the route takes HTTP Basic.
 func (p *Places) Basic() bool { return p != nil && slices.Contains(p.schemes, schemeBasic) }
 

@@ -63,7 +63,7 @@ http:
         # part removes every name that has more than letters, digits and hyphens.
         authResponseHeadersRegex: "^X-Auth-|^X-Real-Ip$|[^A-Za-z0-9-]"
         # Removes the client's value. At routes with forward_token, the application gets a verified token, or an empty header.
-        # At routes with credentials = [], it gets the client's value back.
+        # At routes whose credentials leave this header alone, it gets the client's value back.
         authResponseHeaders: ["Authorization"] # vital: or a client can pass an unverified token
         maxResponseBodySize: 65536
     # The application needs no credential. Behind forwardAuth, which does.
