@@ -78,7 +78,7 @@ func (c *Config) bucketFindings(next *Config) (found []Finding) {
 	}
 	for _, key := range slices.Sorted(maps.Keys(after)) {
 		switch old, ok := before[key]; {
-		case old == after[key]:
+		case old == after[key], !ok && c.lacksRoutesOf(next, shown[key]):
 		case after[key].algorithm == "balance":
 			found = append(found, finding.New(shown[key], shown[key]+" refuses a customer's requests until that customer has credits",
 				"give them with `sluice balance create`, and its --refill and --window, or with `sluice balance grant`"))
@@ -92,4 +92,17 @@ func (c *Config) bucketFindings(next *Config) (found []Finding) {
 			"The counters of IPv6 addresses may restart at zero. In the current window, such a client may get its limits twice.", ""))
 	}
 	return found
+}
+
+// lacksRoutesOf reports whether a policy of next names only routes that are new with it. Its author then has no customers to lose.
+func (c *Config) lacksRoutesOf(next *Config, key string) bool {
+	i := slices.IndexFunc(next.Limits.Policies, func(p PolicyConfig) bool { return "limits.policies."+p.Name == key })
+	if i < 0 || len(next.Limits.Policies[i].Routes) == 0 {
+		return false
+	}
+	named := next.Limits.Policies[i].Routes
+	return !slices.ContainsFunc(next.Routes, func(r routes.Entry) bool {
+		existed := slices.ContainsFunc(c.Routes, func(old routes.Entry) bool { return old.Path == r.Path })
+		return existed && slices.Contains(named, cmp.Or(r.Name, r.Path))
+	})
 }

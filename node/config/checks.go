@@ -53,6 +53,7 @@ var checks = []check{
 	{"an empty list of credentials reads the default places", inForce(func(c *Config) []Finding { return routes.CredentialFindings(c.Routes, c.origins) })},
 	{"a route leads around a guard", inForce((*Config).bypassFindings)},
 	{"a new route takes paths from another", compared((*Config).takeoverFindings)},
+	{"a site's own tokens are refused", compared((*Config).openSiteFindings)},
 	{"routes turn the console off", once((*Config).consoleFindings)},
 	{"a host has no certificate", inForce((*Config).uncoveredHostFindings)},
 	{"strangers can get in", inForce((*Config).doorFindings)},

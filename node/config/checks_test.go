@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -27,5 +28,45 @@ func TestAbridged_CountsTheRestOfEachCheck(t *testing.T) {
 	}
 	if diff := cmp.Diff(want, finding.Texts(Abridged(found))); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
+	}
+}
+
+func TestNewBalance_WarnsOnlyOfRoutesThatExist(t *testing.T) {
+	t.Parallel()
+	const app = "[[routes]]\nname = \"app\"\npath = \"/\"\nrules = [{ methods = [\"*\"] }]\n"
+	const render = "[[routes]]\nname = \"render\"\npath = \"/render\"\nparent = \"app\"\n"
+	const balance = "[[limits.policies]]\nname = \"credits\"\nalgorithm = \"balance\"\nby = [\"owner\"]\n"
+	for _, c := range []struct {
+		before, routes string
+		warns          bool
+	}{
+		{app, `routes = ["render"]`, false},
+		{app, `routes = ["render", "app"]`, true},
+		{app, "", true},
+		{app + render, `routes = ["render"]`, true},
+	} {
+		before, after := mustOverlay(t, Default(), c.before), mustOverlay(t, Default(), app+render+balance+c.routes)
+		got := strings.Join(finding.Texts(before.Config.bucketFindings(&after.Config)), "\n")
+		if strings.Contains(got, "until that customer has credits") != c.warns {
+			t.Errorf("%q after %q: got %q, want a warning: %v", c.routes, c.before, got, c.warns)
+		}
+	}
+}
+
+func TestOpenSite_WarnsOnceOfItsOwnTokens(t *testing.T) {
+	t.Parallel()
+	site := func(credentials string, anonymous bool) *Config {
+		text := fmt.Sprintf("[[routes]]\nname = \"app\"\npath = \"/\"\n%s\nrules = [{ methods = [\"*\"], anonymous = %v }]\n", credentials, anonymous)
+		live := mustOverlay(t, Default(), text)
+		return &live.Config
+	}
+	for credentials, want := range map[string]int{"": 1, `credentials = ["x-api-key", "scheme:Bearer"]`: 1, `credentials = ["x-api-key"]`: 0} {
+		closed, open := site(credentials, false), site(credentials, true)
+		if got := closed.openSiteFindings(open); len(got) != want {
+			t.Errorf("%q: got %q, want %d warnings", credentials, finding.Texts(got), want)
+		}
+		if got := append(open.openSiteFindings(open), closed.openSiteFindings(closed)...); len(got) > 0 {
+			t.Errorf("%q without a change: got %q", credentials, finding.Texts(got))
+		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/policy/route"
 	"sluice/node/config/netname"
 	"sluice/node/config/routes"
 	"sluice/node/internal/finding"
@@ -67,6 +68,24 @@ func (c *Config) newAnonymousFindings(next *Config) (found []Finding) {
 			found = append(found, finding.New(routes.Key(i)+".anonymous_limit",
 				fmt.Sprintf("The route %s admits anonymous requests, but an address may send only %d a minute to all such routes together.", r.Name, limit.Limit),
 				`For health checks, assets or webhooks, add anonymous_limit = { limit = 600, window = "1m" } to the route.`))
+		}
+	}
+	return found
+}
+
+// openSiteFindings names a route for a whole site that begins to admit visitors in next, and still takes their Bearer tokens for Sluice's.
+func (c *Config) openSiteFindings(next *Config) (found []Finding) {
+	opens := func(r routes.Entry) bool {
+		return r.Path == "/" && len(r.Rules) > 0 && !slices.ContainsFunc(r.Rules, func(rule routes.Rule) bool { return !rule.Anonymous })
+	}
+	list := routes.API(next.Routes)
+	for i, r := range next.Routes {
+		known := slices.ContainsFunc(c.Routes, func(old routes.Entry) bool { return old.Name == r.Name && opens(old) })
+		places, err := route.NewPlaces(list[i].Credentials)
+		if opens(r) && !known && err == nil && !list[i].NoCredentials && places.Bearer() {
+			found = append(found, finding.New(routes.Key(i)+".credentials",
+				fmt.Sprintf("The route %s admits visitors, but a request with your site's own Authorization: Bearer gets a 401 from Sluice.", r.Name),
+				`If the site has such tokens, write credentials = ["x-api-key"] in the route.`))
 		}
 	}
 	return found

@@ -77,8 +77,8 @@ func (s shownCommand) agrees(code, output string) bool {
 var (
 	newcomersPage = regexp.MustCompile(`^(README\.md|docs/start/|docs/sell/tutorial\.md)`)
 	warningLine   = regexp.MustCompile(`(?m)^(!|note:|warning:) .*`)
-	// announcedWarning matches the warnings that those pages explain. The last is for a reader who chooses another window.
-	announcedWarning = regexp.MustCompile(`These settings replace routes|until that customer has credits|limits.api_key restart`)
+	// announcedWarning is not on those pages' own path. A reader gets it who chooses another window than theirs.
+	announcedWarning = regexp.MustCompile(`limits.api_key restart`)
 )
 
 // surprises returns the unexplained warnings that a command of the first pages has caused. earlier is what the commands before it
