@@ -115,9 +115,10 @@ type Edge struct {
 	records  *requestlog.Log
 	yielding routeTree // the routes with Yields
 
-	proxyMistakes [len(proxyCures)]conn.Warning
-	costWarnings  costWarnings
-	removed       removedHeaders
+	proxyMistakes  [len(proxyCures)]conn.Warning
+	costWarnings   costWarnings
+	routelessHolds conn.Warning
+	removed        removedHeaders
 
 	telltales   routeTree // see isTelltale
 	misdirected conn.Warning

@@ -30,6 +30,8 @@ func (q *Check) hold(c *Call, service *credential.Entry) *policy.Hold {
 		held.TimeZone = c.timeZone()
 		if c.to.target != nil {
 			held.Route = c.to.target.Name
+		} else {
+			c.warnOfMissedPolicy(service, &held)
 		}
 		h.Note = held.Note()
 		ctx, cancel := c.Context()
@@ -46,4 +48,13 @@ func (q *Check) hold(c *Call, service *credential.Entry) *policy.Hold {
 		q.HoldID = quota.FormatHoldID(id)
 		return true, nil
 	}}
+}
+
+// warnOfMissedPolicy logs, at most once a minute, that a hold without a route passes by a policy that should charge for the request.
+func (c *Call) warnOfMissedPolicy(service *credential.Entry, held *meter.Held) {
+	missed := policy.MissedByHold(&c.Credential.Payer, held)
+	if missed != "" && c.edge.routelessHolds.Note(c.Now) {
+		c.edge.log.Warn("a hold reserves nothing under a policy with routes, so its settlement will not charge that policy",
+			"policy", missed, "key_id", service.Principal.KeyID, "problem", "the call of keys/verify has no route: name route and method in it")
+	}
 }

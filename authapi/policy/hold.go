@@ -32,6 +32,23 @@ func (d *Decision) holds(p *Limit, c *limiter.Charge) bool {
 	}
 }
 
+// MissedByHold returns the name of a policy that would have taken the payer's hold, if the check had named one of its routes.
+// Otherwise it returns "". held describes a hold without a route.
+func MissedByHold(payer *Payer, held *meter.Held) string {
+	if held.Priced {
+		return ""
+	}
+	for _, set := range payer.group.routes {
+		for _, p := range set.enforced {
+			wouldHold := p.hasPrice() || (len(held.Policies) == 0 && p.sells())
+			if wouldHold && len(p.routes) > 0 {
+				return p.Name
+			}
+		}
+	}
+	return ""
+}
+
 // inLog reports whether the i-th charge is a part of the hold in the log. The log then ends it, and not the Admission.
 func (d *Decision) inLog(i int) bool {
 	if d.Hold == nil {

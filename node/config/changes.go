@@ -4,12 +4,15 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
 
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/node/config/routes"
 	"sluice/node/internal/finding"
+	"sluice/raftfsm/state"
 )
 
 // This file has the checks that compare the settings before and after a change.
@@ -44,6 +47,115 @@ func (c *Config) ownResourceFindings(next *Config) []Finding {
 // takeoverFindings returns what requests lose because a new route of next takes them from a route of c.
 func (c *Config) takeoverFindings(next *Config) []Finding {
 	return routes.Written{Routes: c.Routes, Origins: c.origins}.TakeoverFindings(routes.Written{Routes: next.Routes, Origins: next.origins})
+}
+
+// handoverFindings says where requests go after the change from c to next has moved or removed their route, and which guards they lose.
+func (c *Config) handoverFindings(next *Config) (found []Finding) {
+	handovers := routes.Handovers(c.Routes, next.Routes)
+	if handovers == nil {
+		return nil
+	}
+	before, err := c.Compile()
+	if err != nil {
+		return nil
+	}
+	after, err := next.Compile()
+	if err != nil {
+		return nil
+	}
+	for _, h := range handovers {
+		method, lost := policy.LostGuards(before, after, h.From, h.To)
+		if method == "" { // such requests are refused, as their author expects
+			continue
+		}
+		cause := fmt.Sprintf("%s %s now goes to the route %s, because %s no longer has that path.", method, h.Request, h.To, h.From)
+		cure := "To refuse such requests, remove the path from your application, or keep a route there that requires a scope which no caller has."
+		if lost != nil {
+			cause += fmt.Sprintf(" It passes without these guards of %s: %s.", h.From, strings.Join(lost, ", "))
+			cure = "If your application still serves that path, keep a route with these guards there."
+		}
+		found = append(found, finding.New(h.Key, cause, cure))
+	}
+	return found
+}
+
+// testKeyFindings names the routes that test keys still pass, if next is the first to reserve a rule for them.
+func (c *Config) testKeyFindings(next *Config) []Finding {
+	onlyForTests := func(rule routes.Rule) bool {
+		return len(rule.Environments) > 0 && !slices.Contains(rule.Environments, state.EnvLive)
+	}
+	hasSuchRule := func(r routes.Entry) bool { return slices.ContainsFunc(r.Rules, onlyForTests) }
+	if slices.ContainsFunc(c.Routes, hasSuchRule) || !slices.ContainsFunc(next.Routes, hasSuchRule) {
+		return nil
+	}
+	set, err := next.Compile()
+	if err != nil {
+		return nil
+	}
+	var names []string
+	var key, request string
+	for _, r := range slices.Backward(set.Routes()) { // the broadest routes come first
+		for _, rule := range next.Routes[r.Index].Rules {
+			method := strings.Replace(rule.Methods[0], "*", http.MethodGet, 1)
+			compiled := r.Requirement([]byte(method)).Rule
+			if len(rule.Environments) > 0 || rule.Anonymous || compiled == nil || !compiled.AdmitsOwn() {
+				continue
+			}
+			if names == nil {
+				key, request = routes.Key(r.Index), method+" "+r.Host()+cmp.Or(r.Path, "/")
+			}
+			names = append(names, r.Name)
+			break
+		}
+	}
+	if names == nil {
+		return nil
+	}
+	return []Finding{finding.New(key, fmt.Sprintf("Test keys still pass %s, as in %s.", policy.NameRoutes(names, mostRoutesNamed), request),
+		`If they should not, write environments = ["live"] in the rules there.`)}
+}
+
+// mostRoutesNamed bounds the routes that a finding about a change names.
+const mostRoutesNamed = 10
+
+// unpaidRouteFindings names the routes that begin to serve an upstream for free, while others charge what its responses state.
+func (c *Config) unpaidRouteFindings(next *Config) []Finding {
+	unpaid := next.unpaidRoutes()
+	if unpaid == nil {
+		return nil
+	}
+	known := c.unpaidRoutes()
+	unpaid = slices.DeleteFunc(unpaid, func(r *route.CompiledRoute) bool {
+		return slices.ContainsFunc(known, func(old *route.CompiledRoute) bool { return old.Place == r.Place })
+	})
+	if len(unpaid) == 0 {
+		return nil
+	}
+	var names []string
+	for _, r := range unpaid {
+		names = append(names, r.Name)
+	}
+	first := unpaid[0]
+	return []Finding{finding.New(routes.Key(first.Index),
+		fmt.Sprintf("Customers pay what an upstream's responses state, but POST %s/x reaches the same upstream for free, through %s.",
+			first.Host()+strings.TrimSuffix(first.Path, "/"), policy.NameRoutes(names, mostRoutesNamed)),
+		"If the upstream does costly work at other paths, such as /v1/completions, remove POST from the rules there, "+
+			"or require a scope that customers lack.")}
+}
+
+// unpaidRoutes returns the results of [policy.UnpaidBesideStatedCosts] that are not exact, the broadest first. The author of an exact
+// route has chosen its one path.
+func (c *Config) unpaidRoutes() (unpaid []*route.CompiledRoute) {
+	set, err := c.Compile()
+	if err != nil {
+		return nil
+	}
+	for _, r := range slices.Backward(policy.UnpaidBesideStatedCosts(set)) {
+		if !c.Routes[r.Index].Exact {
+			unpaid = append(unpaid, r)
+		}
+	}
+	return unpaid
 }
 
 // bucketFindings returns a note for each policy whose counters restart at zero after the change from c to next. A bucket's identity

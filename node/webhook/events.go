@@ -39,6 +39,11 @@ func Findings(entries []Entry) (found []finding.Finding) {
 	return found
 }
 
+// KnownEvent reports whether a name, or a group such as "user.*", matches an audit event of this release.
+func KnownEvent(pattern string) bool {
+	return slices.ContainsFunc(strings.Fields(eventNames), func(name string) bool { return matches(pattern, name) })
+}
+
 // flaw returns why the entry gets no event of this name or group, and the cure. Otherwise it returns empty strings.
 func (e *Entry) flaw(pattern string) (cause, cure string) {
 	selected := slices.DeleteFunc(strings.Fields(eventNames), func(name string) bool { return !matches(pattern, name) })

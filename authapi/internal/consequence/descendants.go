@@ -138,6 +138,18 @@ func (c *comparison) warnOfFollowers(d *descendants, before, after *state.APIKey
 	warn(false, func(k descendant) bool { return k.after.Metadata != k.before.Metadata }, "get other metadata too")
 }
 
+// warnOfSurvivors names the descendants that work after a rotation, because whoever had the previous secret may have created them.
+func (c *comparison) warnOfSurvivors(parent *state.APIKey) {
+	d := c.readDescendants(parent)
+	for i := range d.keys {
+		d.keys[i].after = d.keys[i].before
+	}
+	filter := fmt.Sprintf("select(.created_by == %q)", parent.ID)
+	advice := fmt.Sprintf("; if the previous secret has leaked, revoke those that you do not know: "+
+		"`sluice key list --organization %s --limit 100000 --output json | jq %s` lists the keys that it has created", parent.OrganizationID, quote(filter))
+	c.warnOfDescendants(d, parent.ID, true, func(k descendant) bool { return k.worked }, "still work", advice)
+}
+
 // outlives reports whether a expires after b.
 func outlives(a, b *state.APIKey) bool { return state.Sooner(a.ExpiresAt, b.ExpiresAt) != a.ExpiresAt }
 

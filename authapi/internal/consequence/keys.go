@@ -59,7 +59,11 @@ func (c *comparison) ofSecret(id string) func() {
 	if k == nil || c.organization(k.OrganizationID) == nil {
 		return nil
 	}
-	return c.ofInvitations(id, "key", k.OrganizationID)
+	compareInvitations := c.ofInvitations(id, "key", k.OrganizationID)
+	return func() {
+		compareInvitations()
+		c.warnOfSurvivors(k) // only now, because nothing may delay replacing a leaked secret
+	}
 }
 
 // reviewKey names the likely mistakes in a key that was created or changed.

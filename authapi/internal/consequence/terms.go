@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/organization"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/limiter/calendar"
@@ -98,8 +99,15 @@ func (c *comparison) compareOwners(org *state.Organization, id string, old, chan
 	r.Add(id, policy.UncountedWarning(c.set, policy.OwnersKeys, was, is))
 	if index, ok := c.from.(cluster.OwnerIndex); ok {
 		keys, _ := index.KeysOfOwner(org.ID, id, "", maxReviewed)
+		states, working := organization.NewKeyStates(c.from, c.now), 0
 		for i := range keys {
 			r.AddKey(keys[i].ID, &keys[i])
+			if working < 2 && c.works(states, &keys[i]) {
+				working++
+			}
+		}
+		if working == 2 {
+			r.Add(id, policy.UnsharedPlanWarning(c.set, after.Plan, policy.ByOwner))
 		}
 	}
 	c.warnOfRoutes(r)
@@ -165,7 +173,7 @@ func (c *comparison) ofOrganization(id string) func() {
 			r := c.risks()
 			r.addPlan(before, after)
 			if !after.Seller { // a seller's keys belong to many customers
-				r.Add(after.ID, policy.UnsharedPlanWarning(c.set, after.Plan))
+				r.Add(after.ID, policy.UnsharedPlanWarning(c.set, after.Plan, policy.ByOrganization))
 			}
 			c.warnOfRoutes(r)
 		}

@@ -153,6 +153,13 @@ func newSearched(c *CompiledRoute) *searched {
 	return r
 }
 
+// SharesUpstream reports whether both routes have an upstream with the same address.
+func (r *CompiledRoute) SharesUpstream(other *CompiledRoute) bool {
+	return slices.ContainsFunc(r.Upstreams, func(own Upstream) bool {
+		return slices.ContainsFunc(other.Upstreams, func(u Upstream) bool { return u.address() == own.address() })
+	})
+}
+
 // address returns the upstream's host and port in one spelling.
 func (u Upstream) address() string {
 	host, port, err := net.SplitHostPort(u.Host)

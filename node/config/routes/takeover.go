@@ -10,7 +10,7 @@ import (
 	"sluice/node/internal/finding"
 )
 
-// This file says what stops working if a change gives some paths of a route to a new one.
+// This file finds the requests that a change gives to another route, and says what stops working if that route is new.
 
 // takeover is a new route, and the route that had its requests and still exists.
 type takeover struct {
@@ -49,31 +49,67 @@ func (w Written) TakeoverFindings(next Written) (found []finding.Finding) {
 }
 
 func takeovers(before, after []Entry) (all []takeover) {
-	old, err := route.NewMatcher(API(before))
-	if err != nil {
-		return nil
-	}
-	now, err := route.NewMatcher(API(after))
-	if err != nil {
-		return nil
-	}
 	indexes := map[string]int{}
-	for _, r := range now.Routes() {
-		indexes[r.Place] = r.Index
+	for i, r := range API(after) {
+		indexes[route.Place(&r)] = i
 	}
-	for _, r := range now.Routes() {
-		e := &after[r.Index]
+	stillExists := func(_, from *route.CompiledRoute) bool {
+		_, exists := indexes[from.Place]
+		return exists
+	}
+	for _, m := range moves(after, before, stillExists) {
+		all = append(all, takeover{to: m.own, from: m.other, kept: indexes[m.other.Place], path: m.path})
+	}
+	return all
+}
+
+// Handover is a request that goes to another route, because a change has moved or removed its own.
+type Handover struct {
+	From    string // the name of a route in the previous settings
+	To      string // the name of a route in the new settings
+	Key     string // of To
+	Request string // a host, if From has one, and a path
+}
+
+// Handovers returns a request for each route that gives paths to another.
+func Handovers(before, after []Entry) (all []Handover) {
+	places := map[string]bool{}
+	for _, r := range API(after) {
+		places[route.Place(&r)] = true
+	}
+	hasLeft := func(from, to *route.CompiledRoute) bool { return !places[from.Place] && from.Name != to.Name }
+	for _, m := range moves(before, after, hasLeft) {
+		all = append(all, Handover{From: m.own.Name, To: m.other.Name, Key: Key(m.other.Index), Request: before[m.own.Index].Host + m.path})
+	}
+	return all
+}
+
+// move is a path that one version of the settings gives to the route own, and another version to a route with another host or path.
+type move struct {
+	own, other *route.CompiledRoute
+	path       string
+}
+
+// moves returns the first move that counts for each route of own.
+func moves(own, other []Entry, counts func(own, other *route.CompiledRoute) bool) (all []move) {
+	ours, err := route.NewMatcher(API(own))
+	if err != nil {
+		return nil
+	}
+	theirs, err := route.NewMatcher(API(other))
+	if err != nil {
+		return nil
+	}
+	for _, r := range ours.Routes() {
+		e := &own[r.Index]
 		if !e.gateway() && below(e.Path, route.MetadataPath) { // Sluice itself serves these documents
 			continue
 		}
 		// An exact route may have the path itself, so try one below it too.
 		for _, path := range []string{e.Path, strings.TrimSuffix(e.Path, "/") + "/x"} {
-			from := old.Covering(e.Host, path)
-			if from == nil || from.Place == r.Place || now.Covering(e.Host, path) != r {
-				continue
-			}
-			if kept, exists := indexes[from.Place]; exists {
-				all = append(all, takeover{to: r, from: from, kept: kept, path: path})
+			rival := theirs.Covering(e.Host, path)
+			if rival != nil && rival.Place != r.Place && ours.Covering(e.Host, path) == r && counts(r, rival) {
+				all = append(all, move{own: r, other: rival, path: path})
 				break
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"maps"
 	"net/url"
+	"regexp"
 	"slices"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
+	"sluice/node/webhook"
 )
 
 // AuditCommand is `sluice audit`.
@@ -54,8 +56,41 @@ func (c *AuditCommand) Run(ctx context.Context, env shell.Env) error {
 		if err := at.ResolveQuery(ctx, query); err != nil {
 			return err
 		}
-		return showList(ctx, at, at.Choose(publicAudit, adminapi.ListAuditEvents.Endpoint), query, c.Limit, writeEvent)
+		stdout := &watchedWriter{Writer: env.Stdout}
+		at.env.Stdout = stdout
+		err := showList(ctx, at, at.Choose(publicAudit, adminapi.ListAuditEvents.Endpoint), query, c.Limit, writeEvent)
+		if err == nil && !stdout.written {
+			c.warnOfFilters(env)
+		}
+		return err
 	})
+}
+
+// watchedWriter notes whether anything was written.
+type watchedWriter struct {
+	io.Writer
+	written bool
+}
+
+func (w *watchedWriter) Write(p []byte) (int, error) {
+	w.written = true
+	return w.Writer.Write(p)
+}
+
+// idForm matches the ids that Sluice makes. Some actors and subjects have names instead, such as operators and owners.
+var idForm = regexp.MustCompile(`^[a-z]+_\d[0-9a-z]*$`)
+
+// warnOfFilters names the filters that may be the reason for an empty list, which would otherwise read as "nothing has happened".
+func (c *AuditCommand) warnOfFilters(env shell.Env) {
+	for _, f := range [][2]string{{"--actor", c.Actor}, {"--subject", c.Subject}} {
+		if f[1] != "" && !idForm.MatchString(f[1]) {
+			shell.Warn(env, fmt.Sprintf("no event was found, but %s %q is not an id: for a user, a key or an organization, "+
+				"take the id from `sluice user list`, `sluice key list` or `sluice org list`", f[0], f[1]))
+		}
+	}
+	if c.Event != "" && !webhook.KnownEvent(c.Event) {
+		shell.Warn(env, fmt.Sprintf("--event %q matches no known event: docs/reference/events.md lists the names", c.Event))
+	}
 }
 
 func writeEvent(w io.Writer, e *cluster.AuditEntry) error {

@@ -105,7 +105,8 @@ var changeCases = map[string][]changeCase{
 		{line: "key rotate PLAIN --grace 1h", named: newSecret + " PLAIN.PreviousUntil"},
 		{line: "key rotate BACKEND", named: strings.ReplaceAll(newSecret, "PLAIN", "BACKEND"), others: told{
 			"ORG/invited/DEE.Open": "the invitations that the key has sent have ended: 1", "ORG/invited/DEE.KeyRotated": "have ended", "ORG/invited/DEE.By": "have ended",
-		}},
+		}, says: []string{"descendants that still work: 2 (PARENT, CHILD); if the previous secret has leaked"}},
+		{first: "key disable CHILD", line: "key rotate PARENT", named: strings.ReplaceAll(newSecret, "PLAIN", "PARENT")},
 		{line: "key revoke PLAIN", named: "-PLAIN"},
 		{line: "key revoke BACKEND", named: "-BACKEND", others: told{"PARENT.DisabledBy": "  PARENT", "CHILD.DisabledBy": "  CHILD"}},
 		{line: "key revoke --organization ORG", named: "-BACKEND -PARENT -CHILD -PLAIN"},

@@ -123,6 +123,19 @@ var checkSamples = map[string]checkSample{
 		says: "has no rule for POST", before: []string{sampleRoute},
 		live: sampleRoute + "[[routes]]\npath = '/app/page'\nparent = 'app'\nrules = [{ methods = ['GET'] }]",
 	},
+	"a route gives its paths to another": {
+		says: "no longer has that path", before: []string{sampleRoute + "[[routes]]\nname = 'page'\npath = '/app/page'\nparent = 'app'"},
+		live: sampleRoute + "[[routes]]\nname = 'page'\npath = '/app/other'\nparent = 'app'",
+	},
+	"test keys pass other routes": {
+		says: "Test keys still pass the route app", before: []string{sampleRoute},
+		live: sampleRoute + "[[routes]]\npath = '/app/staging'\nparent = 'app'\nrules = [{ methods = ['*'], environments = ['test'] }]",
+	},
+	"a paid upstream is also served for free": {
+		says: "for free, through the route app", before: []string{sampleRoute},
+		live: sampleRoute + "[[routes]]\nname = 'chat'\npath = '/app/chat'\nparent = 'app'\n" +
+			"[[limits.policies]]\nname = 'p'\nalgorithm = 'balance'\nby = ['owner']\nroutes = ['chat']\ncost_header = 'X-Cost'",
+	},
 	"a price is not what it seems": {
 		says: "cost_default is not set", live: sampleRoute + samplePolicy + "by = ['key']\nroutes = ['app']\ncost_fields = ['usage.total_tokens']",
 	},

@@ -1,6 +1,7 @@
 package cli_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"path/filepath"
@@ -107,7 +108,7 @@ func TestWarnings_AgreeWithRequests(t *testing.T) {
 	customer := n.warns("key create customer --owner acme --scope events:*")
 	test := n.warns("key create test --owner acme --environment test --scope events:read")
 	ownerless := n.warns("key create ownerless --scope events:read")
-	n.warns("owner set acme --plan pro")
+	n.warns("owner set acme --plan pro", "counts each key separately")
 	seen := map[[2]bool]bool{}
 	for _, rule := range []string{"", ", plans = ['pro']", ", scopes = ['events:read']", ", scopes = ['events:write']", ", environments = ['live']"} {
 		for _, policy := range []string{
@@ -257,6 +258,36 @@ func TestWarnings_APlanThatNoQuotaCounts(t *testing.T) {
 	n.apply(", plans = ['pro']", ownersQuota+"plans = ['pro']\n")
 	n.warns("owner set acme --plan pro")
 	n.warns("owner set acme --clear plan")
+}
+
+func TestWarnings_AnOwnersPlanThatEachKeyGetsAgain(t *testing.T) {
+	t.Parallel()
+	n := startWarnedNode(t)
+	n.apply("", "")
+	n.warns("key create web --owner acme")
+	var second struct{ ID string }
+	if err := json.Unmarshal([]byte(n.warns("key create app --owner acme --output json")), &second); err != nil {
+		t.Fatal(err)
+	}
+	n.warns("owner set acme --plan pro", `add a policy with by = ["owner"] and plans = ["pro"]`)
+	n.warns("owner set acme --name Acme")
+	n.apply("", ownersQuota)
+	n.warns("owner set acme --plan max")
+	n.apply("", "")
+	n.run("key disable --yes " + second.ID)
+	n.warns("owner set acme --plan pro")
+}
+
+func TestWarnings_AnAuditFilterThatCannotMatch(t *testing.T) {
+	t.Parallel()
+	n := startWarnedNode(t)
+	n.warns("key create web --owner acme")
+	n.warns("owner set acme --name Acme")
+	n.warns("audit --actor alice", `--actor "alice" is not an id`)
+	n.warns("audit --subject web --output json", `--subject "web" is not an id`)
+	n.warns("audit --event key.created", `--event "key.created" matches no known event`)
+	n.warns("audit --subject acme --output json")
+	n.warns("audit --actor usr_01kjq41n5r9w3e7h2v8c4m6txb --event user.*")
 }
 
 func TestWarnings_APlanThatEachKeyGetsAgain(t *testing.T) {

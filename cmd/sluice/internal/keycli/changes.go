@@ -24,7 +24,7 @@ type keyCreateCommand struct {
 	Owner        *string           `placeholder:"TEXT" help:"Your id of the customer who gets the key."`
 	Metadata     map[string]string `mapsep:"none" placeholder:"NAME=VALUE" help:"A metadata entry; repeat for several."`
 	Network      []string          `sep:"none" placeholder:"CIDR" help:"Allow only this address or network; repeat for several."`
-	Environment  *string           `enum:"live,test" help:"live or test (default: that of the calling key, otherwise live)."`
+	Environment  *string           `enum:"live,test" help:"live or test (default: that of the calling key, otherwise live). A test key passes every route whose rules do not name environments."`
 	Expires      *string           `placeholder:"TIME" help:"When the key expires: RFC 3339, a date in UTC, or a lifetime such as 30d."`
 	Note         string            `placeholder:"TEXT" help:"Reason, for the audit log (operators)."`
 	keyLimitFlags
