@@ -468,7 +468,10 @@ func TestGateway_ClientGoesAway(t *testing.T) {
 
 // Only a node that cannot decide sends nginx to another node, and only if nginx has offered that.
 func TestGateway_RetryOffer(t *testing.T) {
-	t.Parallel()
+	apitest.InBubble(t, testRetryOffer) // the stale node waits before it gives up
+}
+
+func testRetryOffer(t *testing.T) {
 	for _, trusted := range []bool{true, false} {
 		e := apitest.StartGateway(t, func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("X-Accel-Redirect", r.URL.Query().Get("to"))

@@ -48,8 +48,9 @@ func (f *freezing) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // TestLoad_CountsWaitingBeforeSending_Long has a server that stands still for half a second. A client that waits for it and
 // then goes on would see one slow answer for each connection; the requests that were meant for that time have waited too.
+// It is a long test, because a stall of this process would hide that of the server.
 func TestLoad_CountsWaitingBeforeSending_Long(t *testing.T) {
-	longtest.Skip(t) // a stall of this process would hide that of the server
+	longtest.Skip(t)
 	server := httptest.NewServer(&freezing{from: 400 * time.Millisecond, length: 500 * time.Millisecond})
 	defer server.Close()
 	report, err := Load{

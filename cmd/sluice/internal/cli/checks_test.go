@@ -127,6 +127,10 @@ var checkSamples = map[string]checkSample{
 		says: "no longer has that path", before: []string{sampleRoute + "[[routes]]\nname = 'page'\npath = '/app/page'\nparent = 'app'"},
 		live: sampleRoute + "[[routes]]\nname = 'page'\npath = '/app/other'\nparent = 'app'",
 	},
+	"a site's own tokens are refused": {
+		says: "gets a 401 from Sluice", before: []string{sampleRoute},
+		live: sampleRoute + "[[routes]]\nname = 'site'\npath = '/'\nrules = [{ methods = ['*'], anonymous = true }]",
+	},
 	"test keys pass other routes": {
 		says: "Test keys still pass the route app", before: []string{sampleRoute},
 		live: sampleRoute + "[[routes]]\npath = '/app/staging'\nparent = 'app'\nrules = [{ methods = ['*'], environments = ['test'] }]",
