@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"sluice/limiter/longtest"
+	"sluice/node"
 	"sluice/node/nodetest"
 )
 
@@ -72,4 +73,19 @@ func holdRequests(t *testing.T, probesWithin time.Duration) {
 	untilReady()
 	wg.Wait()
 	c.WaitReady()
+}
+
+func TestStart_SoleVoterLeadsAtOnce(t *testing.T) {
+	t.Parallel()
+	const timeout = 30 * time.Second
+	began := time.Now()
+	c := nodetest.Start(t, 1, nodetest.WithConfig(func(_ int, cfg *node.Config) {
+		cfg.Raft.HeartbeatTimeout, cfg.Raft.ElectionTimeout = node.Duration(timeout), node.Duration(timeout)
+		cfg.Limits.Lease = node.Duration(2 * timeout)
+	}))
+	c.Stop(0)
+	nodetest.MustRegister(t, c.Start(0), "anna")
+	if took := time.Since(began); took >= 2*timeout {
+		t.Errorf("two starts took %v, want no wait for a heartbeat", took)
+	}
 }

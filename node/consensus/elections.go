@@ -1,13 +1,35 @@
 package consensus
 
 import (
+	"errors"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"sluice/node/datadir"
 )
 
 // maxPool is how many idle connections to each peer Raft's transport keeps.
 const maxPool = 3
+
+// electIfSoleVoter starts the first election at once if no other node can lead. Raft would first wait up to two heartbeat timeouts for
+// a leader. It ends that wait early only if the timeout is lowered, so the timeout is raised and restored.
+func (r *Raft) electIfSoleVoter(self string) error {
+	servers, err := r.Servers()
+	if err != nil {
+		return err
+	}
+	voters := slices.DeleteFunc(servers, func(m datadir.Member) bool { return !m.Voter })
+	if len(voters) != 1 || voters[0].ID != self {
+		return nil
+	}
+	usual := r.raft.ReloadableConfig()
+	longer := usual
+	longer.HeartbeatTimeout++
+	longer.ElectionTimeout++
+	return errors.Join(r.raft.ReloadConfig(longer), r.raft.ReloadConfig(usual))
+}
 
 // RequestVote implements raft.Transport.
 func (t raftTransport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {

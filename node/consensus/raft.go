@@ -278,6 +278,9 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	if err := cfg.fsm.RemoveAside(); err != nil {
 		cfg.log.Warn("damaged state not removed", "error", err)
 	}
+	if err := r.electIfSoleVoter(string(c.LocalID)); err != nil {
+		cfg.log.Warn("the first election waits for its timeout", "error", err)
+	}
 	if cfg.resume { // other nodes leave it to the kernel, because they serve nothing from a replayed state
 		r.wg.Go(func() { commits.keepSynced(r.stop) })
 	}
