@@ -21,6 +21,12 @@ type readersNode struct {
 // further settings.
 func startReadersNode(t *testing.T, variables ...string) readersNode {
 	t.Helper()
+	return startReadersNodeWith(t, []string{"--edition", "2027"}, variables...)
+}
+
+// startReadersNodeWith is startReadersNode with other flags for init.
+func startReadersNodeWith(t *testing.T, flags []string, variables ...string) readersNode {
+	t.Helper()
 	application := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/plain")
 		fmt.Fprintf(w, "%s %s\nHost: %s\n", r.Method, r.URL, r.Host)
@@ -31,7 +37,7 @@ func startReadersNode(t *testing.T, variables ...string) readersNode {
 	t.Cleanup(application.Close)
 
 	c := newInitCluster(t)
-	c.initNode(t, []string{"--edition", "2027", "--upstream", application.URL}, append([]string{"SLUICE_HTTP__DRAIN_DELAY=0s"}, variables...)...)
+	c.initNode(t, append(flags, "--upstream", application.URL), append([]string{"SLUICE_HTTP__DRAIN_DELAY=0s"}, variables...)...)
 	return readersNode{c, application.Listener.Addr().String()}
 }
 
