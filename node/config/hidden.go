@@ -80,11 +80,16 @@ func (in *Inputs) lostFieldFindings() (found []Finding) {
 	return found
 }
 
-// replacedFindings names each section of the node's file that a change begins to override.
+// replacedFindings names each section of the node's file that a change begins to override. A section that only gains entries loses nothing.
 func (in *Inputs) replacedFindings() (found []Finding) {
+	changes := in.Own.LiveChanges(&in.Live.Config)
 	for _, key := range in.Live.Sections {
+		loses := func(change adminapi.SettingChange) bool {
+			return change.From != nil && inSections(change.Key, []string{key})
+		}
 		// Not the nearest table around it: [limits] alone sets nothing of it.
-		if p, ok := in.Own.origins.Exactly(key); ok && !slices.Contains(in.Before.Sections, key) {
+		p, set := in.Own.origins.Exactly(key)
+		if set && !slices.Contains(in.Before.Sections, key) && slices.ContainsFunc(changes, loses) {
 			found = append(found, finding.New(key, fmt.Sprintf("These settings replace %s in %s.", key, p), ""))
 		}
 	}
