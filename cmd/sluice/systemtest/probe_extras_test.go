@@ -43,9 +43,11 @@ func startProbedNode(t *testing.T, trusted string) probedNode {
 		{ name = "api", path = "/api", rules = [{ methods = ["*"] }] },
 		{ name = "cors", path = "/api/cors", forward_preflights = true, rules = [{ methods = ["*"] }] },
 		{ name = "v1", path = "/v1", upstream = "http://%s", rules = [{ methods = ["*"] }] }]`, app.address))
+	toPHP := "include /etc/nginx/fastcgi_params; fastcgi_param SCRIPT_FILENAME $document_root$uri; fastcgi_pass " + php + ";"
 	return probedNode{&protected{cluster: c, app: app, reader: probeKey(t, c)}, strings.NewReplacer(
 		"ROOT", root,
-		"PHP", "include /etc/nginx/fastcgi_params; fastcgi_param SCRIPT_FILENAME $document_root$uri; INCLUDE fastcgi_pass "+php+";",
+		"UNCHECKED_PHP", toPHP,
+		"PHP", "INCLUDE "+toPHP,
 	)}
 }
 
@@ -93,11 +95,14 @@ func TestProbe_PublishedSites_Long(t *testing.T) {
 		noIndex   = `location ^~ /index.php/ { return 404; }`
 		pageCache = noIndex + `set $stored $uri; if ($query_string != "") { set $stored /none; }
 			location = /index.php { PHP } location ~ ^/ { %s try_files /cache$stored.html /index.php?$args; }`
-		api = `location ^~ /api { INCLUDE proxy_pass http://APP; }`
+		api         = `location ^~ /api { INCLUDE proxy_pass http://APP; }`
+		belowScript = `location ^~ /index.php/ { try_files /index.php =404; %s }`
 	)
 	for _, tt := range []struct{ name, lines, path, codes string }{
-		{"Laravel", laravelLines, "/api/orders", "open_below_index_php"},
-		{"Laravel, cured", noIndex + laravelLines, "/api/orders", ""},
+		{"Laravel", laravelLines, "/api/orders", ""},
+		{"a script's own location", fmt.Sprintf(belowScript, "UNCHECKED_PHP") + laravelLines, "/api/orders", "open_below_index_php"},
+		{"a script's own location, checked", fmt.Sprintf(belowScript, "PHP") + laravelLines, "/api/orders", ""},
+		{"a script's own location, refused", noIndex + laravelLines, "/api/orders", ""},
 		{"a public page", laravelLines, "/about", ""},
 		{"WordPress", fmt.Sprintf(pageCache, ""), "/api/orders", "open_without_marker"},
 		{"WordPress, cured", fmt.Sprintf(pageCache, "INCLUDE"), "/api/orders", ""},
@@ -137,9 +142,9 @@ func TestProbe_Doubts_Long(t *testing.T) {
 	wantNote(p.wantProbe(t, "", url+"/v1/orders"), "own address is in trusted_proxies")
 
 	url = p.site(t, laravelLines)
-	urls := []string{url + "/api/orders"}
-	for n := range 20 { // these use up the limit, and so the public route refuses /index.php/api/orders
-		urls = append(urls, fmt.Sprint(url, "/api/orders/", n))
+	urls := []string{url + "/orders"}
+	for n := range 20 { // these use up the limit, and so the public route refuses requests as if it needed a key
+		urls = append(urls, fmt.Sprint(url, "/orders/", n))
 	}
 	wantNote(p.wantProbe(t, "", urls...), incomplete+": a limit")
 	if got := p.cluster.operate(t, 1, "probe", urls[0]); strings.Contains(got, "found nothing") {

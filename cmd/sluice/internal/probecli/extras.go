@@ -169,7 +169,7 @@ func judgeExtras(trials []*trial, trusted []string) (findings []finding, doubts 
 			"In nginx, you can instead give the location with the try_files its include.")
 	find(func(t *trial) bool { return t.belowIndex.differs() },
 		"open_below_index_php", "these URLs need no key if /index.php precedes their path",
-		"Give each of these paths a second route below /index.php, with the same rules. "+
+		"Let the proxy ask Sluice about paths below /index.php too: in nginx, give their location the include. "+
 			"Or let the proxy refuse such paths: in nginx, add `location ^~ /index.php/ { return 404; }`.")
 	find((*trial).preflightLeaks,
 		"open_to_preflight", "a CORS preflight without a key gets the same body from these URLs as a GET with the key", curePreflight)
