@@ -25,7 +25,7 @@ import (
 // or else by its first route.
 var silentOmissions = []struct{ field, examples, reason string }{
 	{"policies.prices", "render convert translate transcribe", "the policy then counts requests, as a policy without prices should"},
-	{"policies.prices", "two-models openai-anthropic gemini", "all requests then pay the policy's price, which is written"},
+	{"policies.prices", "two-models gemini", "all requests then pay the policy's price, which is written"},
 	{"policies.cost_per_million", "summarize", "the quota then counts tokens, which is what cost_fields alone is for"},
 	{
 		"policies.refund", "render translate summarize two-models gemini",
@@ -34,7 +34,6 @@ var silentOmissions = []struct{ field, examples, reason string }{
 	{"policies.prices.cost_per_million", "two-models openai-anthropic gemini", "a row takes what it leaves out from the policy"},
 	{"policies.prices.cost_per_event", "two-models openai-anthropic gemini", "a row takes what it leaves out from the policy"},
 	{"policies.prices.cost_default", "openai-anthropic gemini", "a row takes what it leaves out from the policy"},
-	{"policies.prices.routes", "openai-anthropic", "the row's model then has its written price at all routes"},
 	{"policies.routes", "render convert translate transcribe", "all routes then pay the written price"},
 	{"routes.parent", "convert", "the route then has no upstream, so the gateway responds with 404, and serves nothing"},
 	{"routes.rules", "convert", "the route then has its parent's rules, so test keys pay too"},
