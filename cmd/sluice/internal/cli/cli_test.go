@@ -28,6 +28,7 @@ func TestRun_ExitCodes(t *testing.T) {
 		{[]string{"version"}, cli.ExitDone, "sluice " + clitest.Version, ""},
 		{[]string{"secret", "new"}, cli.ExitDone, "slsec_", ""},
 		{[]string{"config", "show"}, cli.ExitDone, "[limits.anonymous]\nlimit = 10\n", ""},
+		{[]string{"config", "show"}, cli.ExitDone, "For a node's own values, add --config FILE.\n", ""},
 		{nil, cli.ExitDone, "Getting started:\n  dev ", ""},
 		{[]string{"--version"}, cli.ExitDone, "sluice " + clitest.Version, ""},
 		{[]string{"help"}, cli.ExitDone, "Customers:\n  owner ", ""},

@@ -69,6 +69,7 @@ func (c *configShowCommand) Run(env shell.Env) error {
 		if err != nil {
 			return err
 		}
+		fmt.Fprintln(env.Stdout, "# These are the defaults, with the environment's overrides. For a node's own values, add --config FILE.")
 		return cfg.Show(env.Stdout)
 	}
 	cfg, err := loadConfig(c.Config, env)
