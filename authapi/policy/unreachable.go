@@ -47,12 +47,20 @@ func (p *Limit) escapesBasicAt(r *route.Route, policies []Policy) bool {
 	return byCaller && p.hasRoute(nameOf(r)) && len(replacementsAt(r, policies)) > 0
 }
 
-// hiddenBy reports whether basic admits less than p, both at once and within p's window. A limit of 0 is meant to refuse everything.
+// hiddenBy reports whether basic admits less than p, both at once and over time. A limit of 0 is meant to refuse everything.
 func (p *Limit) hiddenBy(basic limiter.Rule) bool {
+	if basic.Limit <= 0 || capacityOf(basic) > p.capacity() {
+		return false
+	}
+	if p.Rule.Algorithm == limiter.TokenBucket { // its window only states a rate
+		return moreGenerous(p.Rule, basic)
+	}
 	windows := (p.Rule.Length() + basic.Length() - 1) / basic.Length() // of basic in one of p, rounded up
-	admitted := float64(basic.Limit)*float64(windows) + float64(basic.Burst)
-	return basic.Limit > 0 && admitted < float64(p.Rule.Limit) && capacityOf(basic) <= p.capacity()
+	return float64(basic.Limit)*float64(windows)+float64(basic.Burst) < float64(p.Rule.Limit)
 }
+
+// allows returns the largest number that p's author has written: its limit or its burst.
+func (p *Limit) allows() int64 { return max(p.Rule.Limit, p.capacity()) }
 
 // unreachableInPlans checks each of p's limits for a plan. It reports p's general limit only if no plan reaches it, because
 // that may be meant for the highest plan.
@@ -64,7 +72,7 @@ func (p *Limit) unreachableInPlans(layer string, basic limiter.Rule, plans map[s
 		limit := cmp.Or(p.byPlan[name], p)
 		isGeneral := limit == p
 		u := Unreachable{
-			Policy: p.index, Limit: limit.Rule.Limit, Layer: layer, Plan: plan, Route: -1,
+			Policy: p.index, Limit: limit.allows(), Layer: layer, Plan: plan, Route: -1,
 			Basic: cmp.Or(plans[plan], basic), Replaces: p.replacesBasic(),
 		}
 		switch {
@@ -87,7 +95,7 @@ func (p *Limit) unreachableInPlans(layer string, basic limiter.Rule, plans map[s
 func (p *Limit) unreachableByAddress(anonymous limiter.Rule, routes []route.Route) (list []Unreachable) {
 	onlyAnonymous := slices.Equal(p.layers, []string{policyAnonymous})
 	reached := !p.hiddenBy(anonymous)
-	u := Unreachable{Policy: p.index, Limit: p.Rule.Limit, Layer: policyAnonymous, Route: -1, Basic: anonymous}
+	u := Unreachable{Policy: p.index, Limit: p.allows(), Layer: policyAnonymous, Route: -1, Basic: anonymous}
 	open := func(rule route.RouteRule) bool { return rule.Anonymous && rule.Overlaps(p.methods) }
 	for i, r := range routes {
 		at := u
