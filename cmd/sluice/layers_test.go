@@ -131,7 +131,7 @@ var aliasFiles = map[string]int{
 }
 
 // importable are the packages that other modules can import. Each adds to what a release may have to keep, so a new package lies
-// below a folder named internal.
+// below a folder named internal, unless two top-level folders need it.
 const importable = `
 	authapi authapi/account authapi/account/hashworker authapi/account/oauth authapi/account/password authapi/apiconfig authapi/apitest
 	authapi/apitest/authtest authapi/apitest/authtest/idp authapi/apitest/authtest/issuertest authapi/apitest/contract
@@ -239,7 +239,7 @@ func TestPackages_NoNewOneIsImportable(t *testing.T) {
 		internal := slices.Contains(strings.Split(dir, "/"), "internal")
 		hasLibrary := slices.ContainsFunc(files, func(file goFile) bool { return !file.test && file.syntax.Name.Name != "main" })
 		if hasLibrary && !internal && !slices.Contains(listed, dir) {
-			t.Errorf("other modules can import %s: move it below a folder named internal", dir)
+			t.Errorf("other modules can import %s: move it below a folder named internal, or list it if two top-level folders need it", dir)
 		}
 	}
 	for _, dir := range listed {
