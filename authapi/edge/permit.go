@@ -1,7 +1,6 @@
 package edge
 
 import (
-	"cmp"
 	"errors"
 	"net/http"
 
@@ -87,47 +86,39 @@ func (c caller) meets(r *route.Rule) error {
 		}
 		return web.NoCredential()
 	}
-	for _, require := range r.Require {
-		if err := c.meetsRequire(require); err != nil {
-			return err
-		}
-	}
-	if payer := &c.credential.Payer; !r.AdmitsPlan(payer.Plan()) {
+	holder := c.holder()
+	switch unmet, i := policy.Unmet(c.settings, &holder, r); unmet {
+	case policy.NeedsClaims:
+		return c.lacksClaims(r.Require[i])
+	case policy.NeedsPlan:
 		return web.NewProblem(http.StatusForbidden, "forbidden",
-			"the credential's plan ("+payer.Plan()+") does not include this request; ask the provider of this API for one that does").
+			"the credential's plan ("+holder.Plan+") does not include this request; ask the provider of this API for one that does").
 			CausedBy(r.Setting)
-	}
-	switch {
-	case r.AdmitsEnvironment(cmp.Or(c.principal.Environment, credential.EnvLive)):
-	case c.principal.IsTest():
-		return web.NewProblem(http.StatusForbidden, "forbidden", "a test key cannot make this request; use a live key").CausedBy(r.Setting)
-	default:
-		return web.NewProblem(http.StatusForbidden, "forbidden", "only a test key can make this request").CausedBy(r.Setting)
-	}
-	for _, scope := range r.Scopes {
-		if !c.has(scope) {
-			return c.explainMissing(scope, web.MissingScope(r.Text).CausedBy(r.Setting))
+	case policy.NeedsEnvironment:
+		if holder.Test {
+			return web.NewProblem(http.StatusForbidden, "forbidden", "a test key cannot make this request; use a live key").CausedBy(r.Setting)
 		}
+		return web.NewProblem(http.StatusForbidden, "forbidden", "only a test key can make this request").CausedBy(r.Setting)
+	case policy.NeedsScope:
+		return c.explainMissing(r.Scopes[i], web.MissingScope(r.Text).CausedBy(r.Setting))
 	}
 	return nil
 }
 
-// has reports whether the credential gives a scope: a key by its scopes, a user by the role in the organization that the
-// token speaks for. In a self-service organization, the scope must be listed too.
+// holder returns what rules ask about the caller. An anonymous caller has nothing.
+func (c caller) holder() policy.Holder {
+	p := c.principal
+	h := policy.Holder{Scopes: p.Scopes, Test: p.IsTest(), SelfService: p.SelfService, Token: p.Foreign}
+	if c.credential != nil {
+		h.Role, h.Plan = c.credential.Role, c.credential.Payer.Plan()
+	}
+	return h
+}
+
+// has reports whether the credential gives a scope.
 func (c caller) has(scope string) bool {
-	if t := c.principal.Foreign; t != nil {
-		return c.settings.ForeignAllows(t.Scopes, scope)
-	}
-	if c.settings.ForeignScope(scope) || c.unlisted(scope) { // anybody who registers has "*"
-		return false
-	}
-	switch c.principal.Method {
-	case credential.MethodAPIKey:
-		return state.ScopeAllows(c.principal.Scopes, scope)
-	case credential.MethodJWT:
-		return c.credential != nil && policy.RoleAllows(c.credential.Role, scope)
-	}
-	return false
+	holder := c.holder()
+	return policy.Grants(c.settings, &holder, scope)
 }
 
 // unlisted reports whether scopes.self_service keeps a scope from the caller.
@@ -141,9 +132,13 @@ func (c caller) explainMissing(scope string, p *web.Problem) *web.Problem {
 		return p
 	}
 	p = p.CausedBy(c.settings.SelfServiceSetting())
-	p.Detail += ": its organization has only the scopes in scopes.self_service"
+	// Adding the scope to the list would give it to every account, so the ways that admit only this caller come first.
+	const sellers = ": only the members and keys of a seller, such as the provider of this API, can have it"
+	const others = ". Every other organization has only the scopes in scopes.self_service, which all accounts get"
 	if c.credential != nil && c.credential.Personal { // all personal sessions get this, so that a refusal reads no memberships
-		p.Detail += ". If you are a member of the organization that provides this API, sign in to that organization with its organization_id"
+		p.Detail += sellers + ". If you are such a member, sign in to that organization with its organization_id" + others
+	} else {
+		p.Detail += sellers + others
 	}
 	return p
 }

@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi/credential"
 	"sluice/authapi/issuer"
+	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 )
@@ -16,7 +17,7 @@ import (
 //
 //  1. [caller.checkAudience] gives a 401 to a token that is meant for other routes. It comes before the limits and spends nothing,
 //     because clients sign in again only after a 401.
-//  2. [caller.meetsRequire] gives a 403 to a credential that lacks a claim. It is a part of [caller.meets], like a scope.
+//  2. [caller.meets] gives a 403 to a credential that lacks a claim, as for a scope.
 
 // otherReading is added to a refusal that comes from another reading of the request's path.
 const otherReading = " (the request can be read as one for another route, whose rules apply too)"
@@ -68,19 +69,13 @@ func wrongAudience(t *issuer.Token, where string, cause web.Setting) error {
 	return credential.InvalidForeign(detail).CausedBy(cause)
 }
 
-// meetsRequire returns the 403 for a credential that matches no table. It does not show the accepted values, because whoever reads it
+// lacksClaims returns the 403 for a credential that matches no table. It does not show the accepted values, because whoever reads it
 // is not meant to pass.
-func (c caller) meetsRequire(require route.Require) error {
+func (c caller) lacksClaims(require route.Require) error {
 	t := c.principal.Foreign
 	if t == nil {
-		if require.AdmitsOwn() {
-			return nil
-		}
 		return web.NewProblem(http.StatusForbidden, "forbidden",
 			"this request needs a token of another issuer (iss); an API key or a token of this server cannot make it").CausedBy(require.Setting())
-	}
-	if matchesTable(t, require) {
-		return nil
 	}
 	names, cause := missingClaims(t, require)
 	detail := "the token's " + strings.Join(names, " or ") + " claim is missing, or has no value that allows this request"
@@ -92,20 +87,11 @@ func (c caller) meetsRequire(require route.Require) error {
 	return web.NewProblem(http.StatusForbidden, "forbidden", detail).CausedBy(cause)
 }
 
-func matchesTable(t *issuer.Token, require route.Require) bool {
-	for i := range require {
-		if table := &require[i]; table.Covers(t.Issuer, t.Audiences...) && missingClaim(t, table) == nil {
-			return true
-		}
-	}
-	return false
-}
-
 // missingClaims returns the sorted names of the claims that keep a token from the tables for its issuer. It must match no table.
 func missingClaims(t *issuer.Token, require route.Require) (names []string, cause web.Setting) {
 	for i := range require {
 		if table := &require[i]; table.Covers(t.Issuer, t.Audiences...) {
-			claim := missingClaim(t, table)
+			claim := policy.MissingClaim(t, table)
 			names, cause = append(names, claim.Name), cause.And(claim.Setting)
 		}
 	}
@@ -118,7 +104,7 @@ func missingClaims(t *issuer.Token, require route.Require) (names []string, caus
 func foundValues(t *issuer.Token, rule *route.Rule) (text string) {
 	const shown = 20
 	for _, require := range rule.Require {
-		if matchesTable(t, require) {
+		if policy.MatchesTable(t, require) {
 			continue
 		}
 		names, _ := missingClaims(t, require)
@@ -133,14 +119,4 @@ func foundValues(t *issuer.Token, rule *route.Rule) (text string) {
 		}
 	}
 	return text
-}
-
-// missingClaim returns the first of a table's other claims that the token does not match, or nil.
-func missingClaim(t *issuer.Token, table *route.ClaimTable) *route.Claim {
-	for i := range table.Others {
-		if claim := &table.Others[i]; !t.Matches(claim.Name, claim.Values) {
-			return claim
-		}
-	}
-	return nil
 }
