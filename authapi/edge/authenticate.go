@@ -20,6 +20,7 @@ type authenticator struct {
 	cluster     *cluster.Client
 	requests    *Traffic
 	serveStale  bool
+	sampler     *Sampler // nil in every Edge that serves
 }
 
 var refusesStale = web.NewSetting("auth.on_stale", "refuse")
@@ -154,6 +155,9 @@ func (a *authenticator) findCredential(c *Call) (*credential.Entry, error) {
 	raw := c.sent.text
 	if raw == nil {
 		return nil, nil
+	}
+	if a.sampler != nil {
+		return a.sampler.credential(c)
 	}
 	hash := sha256.Sum256(raw)
 	c.checkResults.fingerprint = fingerprintOf(&hash)

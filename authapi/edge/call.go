@@ -106,19 +106,27 @@ var callsMade atomic.Uint32
 // beginCall begins the call of a request, and reads its headers.
 func (e *Edge) beginCall(ctx *fasthttp.RequestCtx) *Call {
 	c := e.acquireCall()
+	c.receive(ctx)
+	return c
+}
+
+func (c *Call) receive(ctx *fasthttp.RequestCtx) {
 	c.HTTP, c.Header = ctx, c.buf.headers
 	c.Header.Read(&ctx.Request.Header)
-	return c
 }
 
 // acquireCall returns a call without a request. It reads the server's clock, never ctx.Time, which in ExpectHandler and
 // ErrorHandler may be the time of the previous request.
 func (e *Edge) acquireCall() *Call {
 	c := callPool.Get().(*Call)
+	e.prepare(c)
+	return c
+}
+
+func (e *Edge) prepare(c *Call) {
 	c.edge, c.Now = e, e.clock()
 	c.use(e.routing.Load())
 	c.Principal = credential.Anonymous
-	return c
 }
 
 // again resets c to its state before dispatch, with the settings now in force. Nothing is written before a request is admitted.
@@ -130,6 +138,12 @@ func (c *Call) again() {
 }
 
 func (c *Call) release() {
+	c.clear()
+	callPool.Put(c)
+}
+
+// clear keeps only the buffers.
+func (c *Call) clear() {
 	decision, entry := c.decision, c.record.entry
 	headers, scratch, decoded, stripe := c.buf.headers, c.buf.scratch[:0], c.buf.decoded[:0], c.buf.stripe
 	decision.Reset()
@@ -137,7 +151,6 @@ func (c *Call) release() {
 	*c = Call{}
 	c.decision, c.record.entry = decision, entry
 	c.buf.headers, c.buf.scratch, c.buf.decoded, c.buf.stripe = headers, scratch, decoded, stripe
-	callPool.Put(c)
 }
 
 // Pattern returns the route's method and pattern for the log. The path is never logged, because it may contain anything.

@@ -23,6 +23,12 @@ func VerifyRoutes() []Route {
 
 // verify runs a forward-auth check.
 func (e *Edge) verify(c *Call) error {
+	e.readCheck(c)
+	return e.decideCheck(c)
+}
+
+// readCheck finds what the request that a check describes has to meet.
+func (e *Edge) readCheck(c *Call) {
 	c.described.read(c.to.route.verify, &c.HTTP.Request, c.Header, c.Client.Trusted)
 	d := &c.described.forwardedRequest
 	var n route.Requirement // without a description, the check is of the credential and the query alone
@@ -33,6 +39,10 @@ func (e *Edge) verify(c *Call) error {
 		n = d.Need(c.Settings, c.Header, e.cfg.HTTP.RoutesDefaultAllow, e.cfg.HTTP.NoPreflights)
 	}
 	c.to.enterDescribed(n)
+}
+
+func (e *Edge) decideCheck(c *Call) error {
+	d, n := &c.described.forwardedRequest, &c.to.need
 	if allowed := n.Access.Networks; allowed != nil {
 		if outside := e.checkSender(allowed, c.arrival(), c.described.asked != nil); outside != nil {
 			return c.refuseAddress(outside)

@@ -17,12 +17,11 @@ import (
 // This file applies a route's include_usage.
 
 // needsUsage reports whether include_usage applies to a request. finders are those of the policies that await its cost.
-func (r *proxy) needsUsage(c *edge.Call, finders []*price.Finder) bool {
+func needsUsage(r *route.CompiledRoute, path []byte, finders []*price.Finder) bool {
 	if r.Settings.IncludeUsage {
 		return finders != nil
 	}
-	return r.Settings.IncludeUsageByPath && slices.ContainsFunc(finders, (*price.Finder).HasFields) &&
-		route.EndsInCompletions(c.HTTP.URI().PathOriginal())
+	return r.Settings.IncludeUsageByPath && slices.ContainsFunc(finders, (*price.Finder).HasFields) && route.EndsInCompletions(path)
 }
 
 // askForUsage makes a request for a stream ask for its usage. It may wait for the client's body. If that fails, it cancels the exchange.

@@ -73,7 +73,7 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 		finder.Prepare(out.changing)
 	}
 	r.Tagger.Prepare(out.changing)
-	out.needsUsage = r.needsUsage(c, finders)
+	out.needsUsage = needsUsage(r.CompiledRoute, c.HTTP.URI().PathOriginal(), finders)
 	if err := x.send(c, out); err != nil {
 		return g.upstreamError(c, x, err)
 	}

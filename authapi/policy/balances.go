@@ -3,6 +3,7 @@ package policy
 import (
 	"slices"
 
+	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/limiter/quota"
 )
@@ -54,6 +55,15 @@ func (p *Limit) balanceOf(s *subjectParts) quota.BalanceName {
 		name.By = quota.ByOrganization
 	}
 	return name
+}
+
+// lacksBalance reports whether l is a balance that p cannot have, because p lacks its dimension. p is nil without a credential.
+func (p *Payer) lacksBalance(l *Limit) bool {
+	if !l.IsBalance() || p == nil {
+		return l.IsBalance()
+	}
+	name := l.balanceOf(&subjectParts{organization: p.organization, owner: p.countedOwner(), self: p.self})
+	return name.By == "" || (name.By == quota.ByKey && !web.PlainID(p.self)) // a token of a seller's issuer only counts like a key
 }
 
 // CheckBalance returns the charge for the balance of a check's key.

@@ -45,6 +45,14 @@ func newCookieNames(base string, enabled, https bool) *cookieNames {
 	return &cookieNames{access: base, refresh: base + "-refresh", csrf: base + "-csrf"}
 }
 
+// AccessCookieName returns the name of the cookie with a session's access token, or "" if sessions have no cookies.
+func (b *Rules) AccessCookieName() string {
+	if b.cookies == nil {
+		return ""
+	}
+	return b.cookies.access
+}
+
 // names returns the cookies that count for a request, nil for none. The console has its own, so that signing in to it neither
 // replaces an application's session nor opens a configured route.
 func (r Request) names() *cookieNames {

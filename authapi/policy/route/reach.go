@@ -89,11 +89,28 @@ type mount struct {
 }
 
 func newSearch(m *Matcher, payment func(*CompiledRoute) string) *search {
-	s := &search{byHost: m.byHost}
+	s := newSampler(m.routes)
+	s.byHost = m.byHost
+	for _, r := range s.routes {
+		r.guards = unique.Make(r.guardsText() + payment(r.CompiledRoute))
+	}
+	for _, r := range slices.Backward(s.routes) { // parents come first
+		s.relate(r)
+	}
+	for _, r := range s.routes {
+		r.replacements = slices.DeleteFunc(slices.Clone(r.rivals), func(rival *searched) bool {
+			return !rival.stands() || !rival.shape.within(r.shape, folds(r, rival)) || !rival.sendsLike(r)
+		})
+	}
+	return s
+}
+
+// newSampler returns a search that has only what is needed to make up requests for these routes.
+func newSampler(routes []*CompiledRoute) *search {
+	s := new(search)
 	usedSegments, usedHosts := map[unique.Handle[string]]bool{}, map[string]bool{}
-	for _, c := range m.routes {
+	for _, c := range routes {
 		r := newSearched(c)
-		r.guards = unique.Make(c.guardsText() + payment(c))
 		s.routes = append(s.routes, r)
 		usedHosts[c.host] = true
 		all := c.shape.segments
@@ -113,14 +130,6 @@ func newSearch(m *Matcher, payment func(*CompiledRoute) string) *search {
 		} else if r.host == "" {
 			r.sampleHost = []byte("other." + otherDomain)
 		}
-	}
-	for _, r := range slices.Backward(s.routes) { // parents come first
-		s.relate(r)
-	}
-	for _, r := range s.routes {
-		r.replacements = slices.DeleteFunc(slices.Clone(r.rivals), func(rival *searched) bool {
-			return !rival.stands() || !rival.shape.within(r.shape, folds(r, rival)) || !rival.sendsLike(r)
-		})
 	}
 	return s
 }

@@ -1,0 +1,109 @@
+package policy
+
+import (
+	"sluice/authapi/requestlog"
+	"sluice/limiter"
+)
+
+// This file shows what a made-up request would spend and pay. Package effects asks here.
+
+// Unspent is the limiter of a caller who has spent nothing and has enough credits. It counts nothing, and refuses only a cost that
+// can never pass.
+type Unspent struct{}
+
+// Bucket implements [Limits].
+func (Unspent) Bucket(string, limiter.Rule, []byte) limiter.BucketID { return limiter.BucketID{} }
+
+// Take implements [Limits].
+func (u Unspent) Take(charges []limiter.Charge, verdicts []limiter.Verdict) limiter.Outcome {
+	outcome := limiter.Admitted
+	for i := range charges {
+		verdicts[i] = u.Peek(charges[i])
+		if verdicts[i].Outcome == limiter.Refused {
+			outcome = limiter.Refused
+		}
+	}
+	return outcome
+}
+
+// TryTake implements [Limits].
+func (u Unspent) TryTake(charges []limiter.Charge, verdicts []limiter.Verdict) (outcome limiter.Outcome, wouldWait bool) {
+	return u.Take(charges, verdicts), false
+}
+
+// Peek implements [Limits].
+func (Unspent) Peek(c limiter.Charge) limiter.Verdict {
+	v := limiter.Verdict{Outcome: limiter.Admitted, Limit: c.Rule.Limit, Remaining: capacityOf(c.Rule)}
+	switch {
+	case c.Rule.Algorithm == limiter.Balance, !Never(c.Rule, c.Cost):
+	case c.Rule.Algorithm == limiter.Slots:
+		v.Outcome, v.Reason = limiter.Refused, limiter.ReasonInFlight
+	default:
+		v.Outcome, v.Reason = limiter.Refused, limiter.ReasonUsedUp
+	}
+	return v
+}
+
+// Refund implements [Limits].
+func (Unspent) Refund([]limiter.Charge) {}
+
+// Spending is what a request spends from one enforced policy.
+type Spending struct {
+	Policy, Stored string
+	Rule           limiter.Rule
+	By             []Dimension // the caller must not change it
+	Cost           int64       // if ReadsResponse is true, it is only the advance
+	// Basic means that it is the limit of a layer or a plan. OfRoute means that it is a route's anonymous_limit.
+	Basic, OfRoute bool
+	Sold           bool // it is a balance, or a quota for each customer
+	ReadsResponse  bool // the response decides the cost
+	Unpayable      bool // it is a balance that the caller cannot have, so a real limiter refuses the request
+}
+
+var byAddress, byKey, byUser = []Dimension{ByAddress}, []Dimension{ByKey}, []Dimension{ByUser}
+
+// AppendSpending appends what a request that is not denied spends, in the order of the decision.
+func AppendSpending(list []Spending, d *Decision) []Spending {
+	for i, p := range d.policies[:d.n] {
+		if d.spares(i) {
+			continue
+		}
+		s := Spending{
+			Policy: p.Name, Stored: p.Stored, Rule: p.Rule, By: p.by, Cost: d.charges[i].Cost, Basic: p.by == nil,
+			ReadsResponse: d.readsAnswer(p), Unpayable: d.payer.lacksBalance(p),
+		}
+		switch {
+		case !s.Basic:
+			s.Sold = p.sells()
+		case d.payer == nil:
+			s.By, s.OfRoute = byAddress, p.Space != p.Name
+		case d.payer.key != "":
+			s.By = byKey
+		default:
+			s.By = byUser
+		}
+		list = append(list, s)
+	}
+	return list
+}
+
+// Quote returns what the policy with this stored name would charge if the request ended with e. It changes nothing.
+func Quote(a *Admission, stored string, e *Ending) (cost requestlog.Cost) {
+	for i := range a.items {
+		if it := &a.items[i]; it.policy == stored {
+			units, basis := it.pays(e)
+			return requestlog.Cost{Policy: it.name, Units: units, Basis: basisNames[basis]}
+		}
+	}
+	return cost
+}
+
+// Sells reports whether an enforced policy is a balance, or a quota for each customer.
+func Sells(set *Set) bool {
+	for _, p := range set.policies.configured {
+		if p.sells() && !p.Shadow && p.by[0] != ByCheck && p.by[0] != ByDescriptor {
+			return true
+		}
+	}
+	return false
+}
