@@ -24,7 +24,7 @@ var layers = []area{
 			"internal/clustercli",
 			"internal/nodecli internal/probecli internal/requestcli",
 			"internal/accountcli internal/backupcli internal/benchcli internal/devcluster internal/keycli internal/limitcli",
-			"internal/adminclient",
+			"internal/adminclient internal/preview",
 			"internal/shell",
 		},
 	},
@@ -50,9 +50,10 @@ var layers = []area{
 		},
 	},
 	{
-		folder:   "authapi",
-		uses:     "limiter limiter/balance limiter/calendar limiter/checksum limiter/durable limiter/quota raftfsm/state",
-		testsUse: "limiter/longtest raftfsm/batch raftfsm/record raftfsm/recordtest raftfsm/rules", // test doubles apply the real rules
+		folder: "authapi",
+		uses:   "limiter limiter/balance limiter/calendar limiter/checksum limiter/durable limiter/quota raftfsm/state",
+		// Test doubles apply the real rules, and the tests of effects read settings as users write them.
+		testsUse: "limiter/longtest node/config raftfsm/batch raftfsm/record raftfsm/recordtest raftfsm/rules",
 		rows: []string{
 			"apitest",
 			"apitest/contract apitest/authtest apitest/authtest/idp apitest/authtest/issuertest grpcapi why",
@@ -63,7 +64,7 @@ var layers = []area{
 			"prepaid",
 			"usage",
 			"account internal/consequence",
-			"keycheck organization ratelimit",
+			"effects keycheck organization ratelimit",
 			"gateway edge/idempotency internal/mailing",
 			"gateway/chatusage gateway/internal/readahead internal/testhook",
 			"edge",
@@ -135,7 +136,7 @@ var aliasFiles = map[string]int{
 const importable = `
 	authapi authapi/account authapi/account/hashworker authapi/account/oauth authapi/account/password authapi/apiconfig authapi/apitest
 	authapi/apitest/authtest authapi/apitest/authtest/idp authapi/apitest/authtest/issuertest authapi/apitest/contract
-	authapi/cluster authapi/console
+	authapi/cluster authapi/console authapi/effects
 	authapi/credential authapi/duration authapi/edge authapi/edge/browser authapi/edge/callers authapi/edge/conn
 	authapi/edge/idempotency authapi/edge/identity authapi/explain authapi/gateway authapi/gateway/chatusage authapi/grpcapi
 	authapi/gubernatorpb authapi/histogram authapi/issuer authapi/keycheck authapi/openapi authapi/operator authapi/operator/importfile

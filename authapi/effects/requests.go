@@ -1,0 +1,101 @@
+package effects
+
+import (
+	"context"
+	"net/http"
+	"reflect"
+	"slices"
+
+	"sluice/authapi/edge"
+	"sluice/authapi/policy/route"
+)
+
+// This file chooses the requests. They come from the routes of both versions, so that a path that moves shows.
+
+// area is requests that differ only in their method, as far as the routes can tell.
+type area struct {
+	*route.Area
+	index   int                    // in the order of the rows
+	routes  []*route.CompiledRoute // for each version, the one that covers the area, or nil
+	methods []string               // the last stands for all that are not named
+	proxied bool                   // see edge.SampleRequest
+	changed bool                   // its route's settings differ between the versions
+}
+
+// otherMethod stands for the methods that no setting names.
+const otherMethod = "UNNAMED"
+
+// undescribed reports whether the area is the checks that describe no request.
+func (a *area) undescribed() bool { return a.Path == "" }
+
+// areas returns the areas in the order of the rows.
+func (c *comparison) areas(ctx context.Context) (list []*area, complete bool) {
+	var routes []*route.CompiledRoute
+	for _, v := range c.versions {
+		routes = append(routes, v.set.Routes()...)
+	}
+	// Without routes, only checks show the limits. A table shows the basic limits there, once.
+	if routes == nil || c.before == nil {
+		check := &route.Area{SampleHost: "localhost", SamplePath: edge.CheckPath}
+		list = append(list, &area{Area: check, routes: make([]*route.CompiledRoute, len(c.versions)), methods: []string{otherMethod}, proxied: true})
+	}
+	hasGateway := slices.ContainsFunc(routes, func(r *route.CompiledRoute) bool { return r.Upstreams != nil })
+	found, complete := route.Areas(ctx, routes)
+	for _, from := range found {
+		if ctx.Err() != nil {
+			return list, false
+		}
+		a := &area{Area: from, index: len(list), methods: []string{http.MethodGet, http.MethodPost}}
+		var written []*route.Route
+		for _, v := range c.versions {
+			r := v.covering(from)
+			a.routes = append(a.routes, r)
+			if r != nil {
+				written, a.proxied = append(written, &v.Routes[r.Index]), a.proxied || r.Upstreams != nil
+			}
+			a.addMethods(v, r)
+		}
+		if written == nil {
+			a.proxied = hasGateway && !c.after.HTTP.RoutesDefaultAllow
+		}
+		a.methods = append(a.methods, otherMethod)
+		a.changed = len(written) == 1 || (len(written) == 2 && !reflect.DeepEqual(written[0], written[1]))
+		list = append(list, a)
+	}
+	return list, complete
+}
+
+// covering returns the route of an area, or nil.
+func (v *version) covering(a *route.Area) *route.CompiledRoute {
+	host, path := []byte(a.SampleHost), []byte(a.SamplePath)
+	for _, r := range v.set.Routes() {
+		if r.Includes(host, path) {
+			return r
+		}
+	}
+	return nil
+}
+
+// addMethods adds the methods that the rules of r, which may be nil, and the policies name.
+func (a *area) addMethods(v *version, r *route.CompiledRoute) {
+	add := func(methods []string, _ *route.Rule) {
+		for _, method := range methods {
+			if method != "*" && !slices.Contains(a.methods, method) {
+				a.methods = append(a.methods, method)
+			}
+		}
+	}
+	if r != nil {
+		r.EachRule(add)
+	}
+	for _, p := range v.Limits.Policies {
+		add(p.Methods, nil)
+	}
+	slices.Sort(a.methods[2:])
+}
+
+// changedFirst returns the areas in the order in which they are sampled, in case the time runs out.
+func changedFirst(areas []*area) []*area {
+	changed := slices.DeleteFunc(slices.Clone(areas), func(a *area) bool { return !a.changed })
+	return append(changed, slices.DeleteFunc(slices.Clone(areas), func(a *area) bool { return a.changed })...)
+}
