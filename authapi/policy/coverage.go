@@ -89,40 +89,6 @@ func UncountedWarning(set *Set, kind string, before, after Account) string {
 		"if they should pay, add one for them, or keep them out with plans in the rules", NameRoutes(names, 3), cause)
 }
 
-// LostGuards compares the route from with the route to, which gets its requests after a change. It returns the method that loses the
-// most kinds of guards, and those kinds. method is "" if the routes admit no method in common.
-func LostGuards(before, after *Set, from, to string) (method string, lost []string) {
-	reach := route.Reach{Guarded: before.Route([]byte(from)), Route: after.Route([]byte(to))}
-	if reach.Guarded == nil || reach.Route == nil {
-		return "", nil
-	}
-	unpaid, now := map[string]bool{}, after.Coverage(reach.Route)
-	for caller, was := range before.Coverage(reach.Guarded) {
-		if was == Counted && now[caller] != 0 && now[caller] != Counted {
-			unpaid[caller.Method] = true
-		}
-	}
-	methods := slices.Clone(usualMethods)
-	reach.Guarded.EachRule(func(named []string, _ *route.Rule) { methods = append(methods, named...) })
-	for _, m := range methods {
-		own, wanted := reach.Route.Requirement([]byte(m)).Rule, reach.Guarded.Requirement([]byte(m)).Rule
-		if m == "*" || own == nil || wanted == nil {
-			continue
-		}
-		ofRoute := map[route.Guard]bool{route.GuardNetworks: reach.LacksNetworks(), route.GuardPayment: unpaid[m]}
-		var kinds []string
-		for _, kind := range route.Guards {
-			if ofRoute[kind] || reach.Lacks(kind, own, wanted) {
-				kinds = append(kinds, string(kind))
-			}
-		}
-		if method == "" || len(kinds) > len(lost) {
-			method, lost = m, kinds
-		}
-	}
-	return method, lost
-}
-
 // UnpaidBesideStatedCosts returns the routes at which a caller can POST for free to an upstream, although a quota or a balance charges
 // that caller what the upstream's responses state at another route. They are in the order of [Set.Routes].
 func UnpaidBesideStatedCosts(set *Set) (unpaid []*route.CompiledRoute) {
@@ -157,7 +123,7 @@ func (set *Set) postsForFree(r, paid *route.CompiledRoute) bool {
 		for _, kind := range callerKinds {
 			// A rule with cost = 0 is free on purpose.
 			isFree := free.Rule.Anonymous || set.payment(&free, kind, plan) == Uncounted
-			if isFree && set.payment(&sold, kind, plan) == Counted {
+			if isFree && set.payment(&sold, kind, plan) == Counted && set.canPay(&sold, kind, plan) {
 				return true
 			}
 		}
@@ -165,38 +131,66 @@ func (set *Set) postsForFree(r, paid *route.CompiledRoute) bool {
 	return false
 }
 
-// payment returns how a kind of caller with a plan ("" for none) pays for a request, or 0 if it is not admitted.
+// payment returns how a kind of caller with a plan ("" for none) pays for a request, or 0 if it is not admitted. The caller has every
+// scope and claim that it can get.
 func (set *Set) payment(need *route.Requirement, kind, plan string) Payment {
-	group, environment := set.policies.users[plan], state.EnvLive
-	keys := set.policies.keys[plan]
-	switch kind {
-	case OwnersKeys, OwnersTokens:
-		group = keys.owned
-	case OwnerlessKeys:
-		group = keys
-	case TestKeys:
-		group = keys.test.owned
-		environment = state.EnvTest
-	}
-	counts := func(p *Limit) bool { return p.sells() && need.Methods.Among(p.methods) }
-	ofOtherIssuer := kind == ForeignTokens || kind == OwnersTokens
 	rule := need.Rule
-	canPass := func(a Audience) bool { return a.kind == kind && a.CanPass(need.Route, rule) }
-	switch {
-	case rule == nil, !rule.AdmitsPlan(cmp.Or(plan, PlanNone)), !rule.AdmitsEnvironment(environment):
+	if rule == nil {
 		return 0
-	case ofOtherIssuer && !slices.ContainsFunc(set.audiences, canPass), !ofOtherIssuer && !rule.AdmitsOwn():
+	}
+	payer := set.payerOf(kind, plan)
+	holder, asked := Holder{Plan: payer.Plan(), Scopes: []string{"*"}, Test: kind == TestKeys}, *rule
+	if kind == ForeignTokens || kind == OwnersTokens {
+		if !slices.ContainsFunc(set.audiences, func(a Audience) bool { return a.kind == kind && a.CanPass(need.Route, rule) }) {
+			return 0
+		}
+		asked.Require, asked.Scopes = nil, nil // its issuer can give it these
+	}
+	switch unmet, _ := Unmet(set, &holder, &asked); {
+	case unmet != NeedsNothing:
 		return 0
-	case rule.Anonymous:
+	case rule.Anonymous, rule.Cost == 0:
 		return Free
-	case !ofOtherIssuer && slices.ContainsFunc(rule.Scopes, set.ForeignScope):
-		return 0
-	case rule.Cost == 0:
-		return Free
-	case slices.ContainsFunc(group.routes[need.Route.Slot()].enforced, counts):
+	case payer.sold(need) != nil:
 		return Counted
 	}
 	return Uncounted
+}
+
+// canPay reports whether a kind of caller can have each balance that a request spends. Otherwise the request is always refused.
+func (set *Set) canPay(need *route.Requirement, kind, plan string) bool {
+	payer := set.payerOf(kind, plan)
+	return !slices.ContainsFunc(payer.sold(need), payer.lacksBalance)
+}
+
+// payerOf returns the limits of a kind of caller whose organization is a seller, and has this plan.
+func (set *Set) payerOf(kind, plan string) Payer {
+	switch kind {
+	case Users, ForeignTokens:
+		return set.MemberPayer("user", &state.Organization{ID: "organization", Seller: true, Plan: plan})
+	case TestKeys:
+		return set.sellersKey(plan, state.EnvTest, true)
+	}
+	return set.sellersKey(plan, state.EnvLive, kind != OwnerlessKeys)
+}
+
+// sellersKey returns the limits of a key whose organization is a seller, and has this plan.
+func (set *Set) sellersKey(plan, environment string, owned bool) Payer {
+	key := &Key{ID: "key", Organization: "organization", Seller: true, Plan: plan, Environment: environment}
+	if owned {
+		key.Owner = "owner"
+	}
+	return set.KeyPayer(key)
+}
+
+// sold returns the quotas and balances that count a request of p, or nil.
+func (p *Payer) sold(need *route.Requirement) (list []*Limit) {
+	for _, l := range p.group.routes[need.Route.Slot()].enforced {
+		if l.sells() && need.Methods.Among(l.methods) {
+			list = append(list, l)
+		}
+	}
+	return list
 }
 
 // sells reports whether a configured policy is a balance, or a quota for each customer.

@@ -114,14 +114,12 @@ func (c *Catalog) selfServiceNote(org *state.Organization, scopes []string) stri
 // GuardedRoutes returns the sorted names of the routes that have a rule with scopes which a member with this role passes in a session
 // for org.
 func (set *Set) GuardedRoutes(role string, org *state.Organization) (names []string) {
-	plan, selfService := set.termsOf(Account{Organization: org}).plan, set.IsSelfService(org)
-	lacks := func(scope string) bool {
-		return set.ForeignScope(scope) || !RoleAllows(role, scope) || (selfService && !set.Lists(scope))
-	}
+	payer := set.MemberPayer("user", org)
+	holder := Holder{Plan: payer.Plan(), Role: role, SelfService: payer.selfService}
 	for _, r := range set.Routes() {
 		passes := false
 		r.EachRule(func(_ []string, rule *route.Rule) {
-			if len(rule.Scopes) > 0 && admitsOwn(rule, plan, state.EnvLive) && !slices.ContainsFunc(rule.Scopes, lacks) {
+			if len(rule.Scopes) > 0 && !rule.Anonymous && set.admits(&holder, rule) {
 				passes = true
 			}
 		})

@@ -134,32 +134,14 @@ func (set *Set) comesTrue(risk Risk, r *route.CompiledRoute, method string) bool
 
 // admitsRisk reports whether a rule admits the caller because of its credential. rule may be nil.
 func (set *Set) admitsRisk(risk Risk, rule *route.Rule) bool {
-	lacks := func(scope string) bool {
-		return set.ForeignScope(scope) || !state.ScopeAllows(strings.Fields(risk.scopes), scope)
-	}
-	return admitsOwn(rule, risk.plan, risk.environment) && !slices.ContainsFunc(rule.Scopes, lacks)
-}
-
-// admitsOwn reports whether a rule, which may be nil, needs a credential, and admits one of Sluice's own that has the rule's scopes.
-func admitsOwn(rule *route.Rule, plan, environment string) bool {
-	if rule == nil || rule.Anonymous || !rule.AdmitsOwn() {
-		return false
-	}
-	return rule.AdmitsPlan(cmp.Or(plan, PlanNone)) && rule.AdmitsEnvironment(environment)
+	holder := Holder{Plan: cmp.Or(risk.plan, PlanNone), Scopes: strings.Fields(risk.scopes), Test: risk.environment == state.EnvTest}
+	return rule != nil && !rule.Anonymous && set.admits(&holder, rule)
 }
 
 // soldAt returns the quotas and balances that a key's request spends.
 func (set *Set) soldAt(need *route.Requirement, plan, environment string, owned bool) []*Limit {
-	group := set.policies.keys[plan]
-	if environment == state.EnvTest {
-		group = group.test
-	}
-	if owned {
-		group = group.owned
-	}
-	return slices.DeleteFunc(slices.Clone(group.routes[need.Route.Slot()].enforced), func(p *Limit) bool {
-		return !p.sells() || !need.Methods.Among(p.methods)
-	})
+	payer := set.sellersKey(plan, environment, owned)
+	return payer.sold(need)
 }
 
 // Warning says what happens at these routes, and how to cure it. It returns "" for no routes.

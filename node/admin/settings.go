@@ -52,7 +52,10 @@ func (a *Server) settingsVersion(r *http.Request) (adminapi.Settings, error) {
 
 func (a *Server) checkSettings(r *http.Request, in adminapi.SettingsCheck) (adminapi.SettingsPlan, error) {
 	a.editor.CatchUp(r.Context())
+	var change settings.Change
 	switch {
+	case in.All && in.Text == nil && in.Version == nil:
+		return a.settings.Table(r.Context()), nil
 	case (in.Text == nil) == (in.Version == nil):
 		return adminapi.SettingsPlan{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "give either text or version")
 	case in.Version != nil:
@@ -60,13 +63,15 @@ func (a *Server) checkSettings(r *http.Request, in adminapi.SettingsCheck) (admi
 		if err != nil {
 			return adminapi.SettingsPlan{}, err
 		}
-		return a.settings.Plan(rollbackTo(s))
+		change = rollbackTo(s)
+	default:
+		source, text, err := a.document(in.Source, *in.Text)
+		if err != nil {
+			return adminapi.SettingsPlan{}, err
+		}
+		change = settings.Change{Source: source, Text: text}
 	}
-	source, text, err := a.document(in.Source, *in.Text)
-	if err != nil {
-		return adminapi.SettingsPlan{}, err
-	}
-	return a.settings.Plan(settings.Change{Source: source, Text: text})
+	return a.settings.Plan(r.Context(), change, in.All)
 }
 
 func (a *Server) previewSelfService(r *http.Request, in adminapi.SelfServiceQuestion) (adminapi.SelfServicePreview, error) {

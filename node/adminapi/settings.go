@@ -1,6 +1,10 @@
 package adminapi
 
-import "time"
+import (
+	"time"
+
+	"sluice/authapi/effects"
+)
 
 // The calls about the settings that change while the cluster runs.
 var (
@@ -48,6 +52,8 @@ type SettingsCheck struct {
 	Text    *string `json:"text,omitempty"`
 	Source  string  `json:"source,omitempty"` // the document's name in mistakes; "settings", unless given
 	Version *uint64 `json:"version,omitempty"`
+	// All asks for the whole table of effects, and not for those of the change. Without Text and Version, it is that of the settings in force.
+	All bool `json:"all,omitempty"`
 }
 
 // SelfServiceQuestion is the body of [PreviewSelfService].
@@ -80,7 +86,12 @@ type SettingsPlan struct {
 	Version uint64          `json:"version"` // the newest now
 	Same    bool            `json:"same"`    // the document is the newest version's, or Settings.InForce
 	Changes []SettingChange `json:"changes"` // on the answering node; others may have other configurations
-	Notes   []string        `json:"notes"`
+	// Notes has all warnings, and the texts of the Effects that open or refuse something. Standing repeats those that hold already.
+	Notes    []string `json:"notes"`
+	Standing []string `json:"standing,omitempty"`
+	// Effects is nil if the node runs a release up to 0.12.0. EffectsPartial means that rows are missing.
+	Effects        []effects.Effect `json:"effects,omitzero"`
+	EffectsPartial bool             `json:"effects_partial,omitempty"`
 	// Removed has the live sections that the document leaves out, and then the routes, policies, plans and issuers that go: "routes.admin".
 	Removed []string `json:"removed,omitempty"`
 	// NeedsPrune means that applying the document requires SettingsPut.Prune.
@@ -99,6 +110,8 @@ type SettingChange struct {
 	Key  string  `json:"key"`  // entries of lists and tables by their names: "plans.gold.limit"
 	From *string `json:"from"` // as in TOML; null: it was not there
 	To   *string `json:"to"`   // null: it is not there any more
+	// Default means that the setting belongs to an entry that is added or removed, and that the entry omits or inherits it.
+	Default bool `json:"default,omitempty"`
 }
 
 // Text formats the change as one line.

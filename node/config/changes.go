@@ -49,36 +49,6 @@ func (c *Config) takeoverFindings(next *Config) []Finding {
 	return routes.Written{Routes: c.Routes, Origins: c.origins}.TakeoverFindings(routes.Written{Routes: next.Routes, Origins: next.origins})
 }
 
-// handoverFindings says where requests go after the change from c to next has moved or removed their route, and which guards they lose.
-func (c *Config) handoverFindings(next *Config) (found []Finding) {
-	handovers := routes.Handovers(c.Routes, next.Routes)
-	if handovers == nil {
-		return nil
-	}
-	before, err := c.Compile()
-	if err != nil {
-		return nil
-	}
-	after, err := next.Compile()
-	if err != nil {
-		return nil
-	}
-	for _, h := range handovers {
-		method, lost := policy.LostGuards(before, after, h.From, h.To)
-		if method == "" { // such requests are refused, as their author expects
-			continue
-		}
-		cause := fmt.Sprintf("%s %s now goes to the route %s, because %s no longer has that path.", method, h.Request, h.To, h.From)
-		cure := "To refuse such requests, remove the path from your application, or keep a route there that requires a scope which no caller has."
-		if lost != nil {
-			cause += fmt.Sprintf(" It passes without these guards of %s: %s.", h.From, strings.Join(lost, ", "))
-			cure = "If your application still serves that path, keep a route with these guards there."
-		}
-		found = append(found, finding.New(h.Key, cause, cure))
-	}
-	return found
-}
-
 // testKeyFindings names the routes that test keys still pass, if next is the first to reserve a rule for them.
 func (c *Config) testKeyFindings(next *Config) []Finding {
 	onlyForTests := func(rule routes.Rule) bool {

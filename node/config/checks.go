@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -53,8 +54,6 @@ var checks = []check{
 	{"an empty list of credentials reads the default places", inForce(func(c *Config) []Finding { return routes.CredentialFindings(c.Routes, c.origins) })},
 	{"a route leads around a guard", inForce((*Config).bypassFindings)},
 	{"a new route takes paths from another", compared((*Config).takeoverFindings)},
-	{"a site's own tokens are refused", compared((*Config).openSiteFindings)},
-	{"a route gives its paths to another", compared((*Config).handoverFindings)},
 	{"test keys pass other routes", compared((*Config).testKeyFindings)},
 	{"a paid upstream is also served for free", compared((*Config).unpaidRouteFindings)},
 	{"routes turn the console off", once((*Config).consoleFindings)},
@@ -72,10 +71,9 @@ var checks = []check{
 	{"a 0 does not mean unlimited", inForce((*Config).zeroFindings)},
 	{"a plan has no limit and refuses all its requests", inForce((*Config).planLimitFindings)},
 	{"a value never matches", inForce((*Config).literalFindings)},
-	{"a limit has no effect", inForce((*Config).unreachableFindings)},
+	{"a limit has no effect", inForce((*Config).basicLimitFindings)},
 	{"a plan is not the default", inForce((*Config).defaultPlanFindings)},
 	{"shared policies count exempt networks", inForce((*Config).exemptFindings)},
-	{"an anonymous route has the default limit", compared((*Config).newAnonymousFindings)},
 	{"callers may share a counter", inForce((*Config).chosenFindings)},
 	{"a price is not what it seems", inForce((*Config).priceFindings)},
 	{"a request pays a price that nobody wrote", inForce((*Config).unwrittenPriceFindings)},
@@ -112,6 +110,26 @@ func Without(found, known []Finding) []Finding {
 	return slices.DeleteFunc(slices.Clone(found), func(f Finding) bool { return set[f] })
 }
 
+// Standing splits the findings of a change into the new ones, and those that the settings in force have too. A finding without a
+// subject is compared by its text.
+func Standing(found, inForce []Finding) (fresh, standing []Finding) {
+	type identity struct{ check, subject string }
+	known := map[identity]int{}
+	identify := func(f Finding) identity { return identity{f.Check, cmp.Or(f.Subject, f.String())} }
+	for _, f := range inForce {
+		known[identify(f)]++
+	}
+	for _, f := range found {
+		if id := identify(f); known[id] > 0 {
+			known[id]--
+			standing = append(standing, f)
+		} else {
+			fresh = append(fresh, f)
+		}
+	}
+	return fresh, standing
+}
+
 // Abridged returns at most 20 findings of each check, and then one that counts the others. A large table of routes can have a finding
 // for each pair of them. found must be in the order of [Check].
 func Abridged(found []Finding) (shown []Finding) {
@@ -146,13 +164,17 @@ func inForce(run func(*Config) []Finding) func(*Inputs) []Finding {
 	return func(in *Inputs) []Finding { return run(&in.Live.Config) }
 }
 
-// once is like inForce, but a change has the findings only if the previous settings had none.
+// once is like inForce, but a change has the findings only if the previous settings had none. A node does not log them again.
 func once(run func(*Config) []Finding) func(*Inputs) []Finding {
 	return func(in *Inputs) []Finding {
 		if in.Before != nil && len(run(&in.Before.Config)) > 0 {
 			return nil
 		}
-		return run(&in.Live.Config)
+		found := run(&in.Live.Config)
+		for i := range found {
+			found[i].Once, found[i].Subject = true, found[i].Setting
+		}
+		return found
 	}
 }
 

@@ -52,21 +52,3 @@ func TestNewBalance_WarnsOnlyOfRoutesThatExist(t *testing.T) {
 		}
 	}
 }
-
-func TestOpenSite_WarnsOnceOfItsOwnTokens(t *testing.T) {
-	t.Parallel()
-	site := func(credentials string, anonymous bool) *Config {
-		text := fmt.Sprintf("[[routes]]\nname = \"app\"\npath = \"/\"\n%s\nrules = [{ methods = [\"*\"], anonymous = %v }]\n", credentials, anonymous)
-		live := mustOverlay(t, Default(), text)
-		return &live.Config
-	}
-	for credentials, want := range map[string]int{"": 1, `credentials = ["x-api-key", "scheme:Bearer"]`: 1, `credentials = ["x-api-key"]`: 0} {
-		closed, open := site(credentials, false), site(credentials, true)
-		if got := closed.openSiteFindings(open); len(got) != want {
-			t.Errorf("%q: got %q, want %d warnings", credentials, finding.Texts(got), want)
-		}
-		if got := append(open.openSiteFindings(open), closed.openSiteFindings(closed)...); len(got) > 0 {
-			t.Errorf("%q without a change: got %q", credentials, finding.Texts(got))
-		}
-	}
-}

@@ -51,7 +51,7 @@ func TestSettings_LimitsThatARouteChooses(t *testing.T) {
 		{text: policy(`"route"`, rate) + costly + free, problem: "rules[0].cost: is 500"},
 		{text: openRoute + free, note: "routes[0] (in) has basic_limit = false, but the basic limit still applies"},
 		{text: policy(`"key"`, rate+"\nshadow = true") + openRoute + free, note: "the basic limit still applies"},
-		{text: policy(`"key"`, rate) + openRoute + "basic_limit = true", note: "or set basic_limit = false"},
+		{text: policy(`"key"`, rate) + openRoute + "basic_limit = true"},
 	} {
 		live, err := Default().WithSettings("s.toml", "auth.registration = \"closed\"\n"+test.text)
 		if test.problem != "" || err != nil {
@@ -63,7 +63,7 @@ func TestSettings_LimitsThatARouteChooses(t *testing.T) {
 		if live.Level() != 8 {
 			t.Errorf("%s\nneeds level %d, want 8", test.text, live.Level())
 		}
-		notes := strings.Join(append(finding.Texts(live.Config.chosenFindings()), finding.Texts(live.Config.unreachableFindings())...), "\n")
+		notes := strings.Join(append(finding.Texts(live.Config.chosenFindings()), finding.Texts(live.Config.basicLimitFindings())...), "\n")
 		if !strings.Contains(notes, test.note) || (notes == "") != (test.note == "") {
 			t.Errorf("%s\ngot the notes %q, want %q", test.text, notes, test.note)
 		}

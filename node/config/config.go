@@ -118,6 +118,7 @@ type Config struct {
 
 	origins        *tomlfile.Origins // nil if the Config was not loaded
 	emptyVariables []Finding         // see emptyVariableFindings
+	withoutFiles   bool              // the files that settings name may be missing; see WithoutSecrets
 	workDir        string            // the node's working directory, if the node is another process
 }
 

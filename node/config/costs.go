@@ -87,3 +87,14 @@ func (c *Config) planLimitFindings() (found []Finding) {
 	}
 	return found
 }
+
+// basicLimitKey returns the setting that holds a layer's limit. plan may be "", and the route's index may be -1.
+func (c *Config) basicLimitKey(layer, plan string, route int) string {
+	switch {
+	case plan != "":
+		return "plans." + plan
+	case layer == "anonymous" && route >= 0 && c.Routes[route].AnonymousLimit.IsSet():
+		return routes.Key(route) + ".anonymous_limit"
+	}
+	return "limits." + layer
+}

@@ -39,7 +39,7 @@ func (v *validator) issuers(own []issuers.Entry) {
 		key := issuerKey(i)
 		if field := e.UnpairedFile(own); field != "" {
 			v.fail(key+"."+field, "does not change live: each node's configuration needs an issuer with this url and this file, by its absolute path")
-		} else if _, field, err := e.Load(); err != nil {
+		} else if _, field, err := e.Load(); err != nil && !v.c.withoutFiles {
 			v.fail(key+"."+field, "%v", err)
 		}
 		if e.Issuer == cmp.Or(strings.TrimRight(v.c.PublicURL, "/"), "sluice") {

@@ -1,10 +1,6 @@
 package config
 
-import (
-	"slices"
-
-	"sluice/node/internal/finding"
-)
+import "sluice/node/internal/finding"
 
 // This file has the messages of single checks, which releases have exported. Sluice itself calls [Check].
 
@@ -49,6 +45,6 @@ func (c *Config) BucketNotes(next *Config) []string { return finding.Texts(c.buc
 
 // DoorNotes returns what strangers can do after the change from c to next, if that is new.
 func (c *Config) DoorNotes(next *Config) []string {
-	known := finding.Texts(c.doorFindings())
-	return slices.DeleteFunc(finding.Texts(next.doorFindings()), func(note string) bool { return slices.Contains(known, note) })
+	fresh, _ := Standing(next.doorFindings(), c.doorFindings())
+	return finding.Texts(fresh)
 }

@@ -4,8 +4,9 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
-	"strings"
 
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/node/config/routes"
 	"sluice/node/internal/finding"
 	"sluice/node/logging"
@@ -37,30 +38,14 @@ func (c *Config) doorFindings() (found []Finding) {
 	if c.Auth.Registration != "open" {
 		return found
 	}
-	passes, readable, writable := c.openToStrangers()
+	open := c.openToAccounts()
+	passes := len(open) > 0 || len(c.Routes) == 0 || c.RoutesDefault == "allow"
 	if passes && len(c.Auth.Issuers) > 0 {
 		found = append(found, finding.New("auth.registration",
 			`auth.registration is "open" alongside auth.issuers, so anybody who registers passes rules without an account at an issuer`,
 			"close the registration, or name a scope outside scopes.resources in each rule (docs/operate/checklist.md#decide-who-may-come-in)"))
 	}
-	var may []string
-	if len(writable) > 0 {
-		may = append(may, "write to "+strings.Join(writable, ", "))
-	}
-	if len(readable) > 0 {
-		may = append(may, "read "+strings.Join(readable, ", "))
-	}
-	switch {
-	case len(may) == 0:
-	case c.Scopes.SelfService == nil:
-		found = append(found, finding.New("auth.registration",
-			`auth.registration is "open", and anybody who registers has every scope and may `+strings.Join(may, ", and "),
-			`set auth.registration = "closed", or name plans in the rules, or set scopes.self_service (docs/operate/checklist.md#decide-who-may-come-in)`))
-	default:
-		found = append(found, finding.New("auth.registration",
-			`auth.registration is "open", and a rule without scopes admits every account, so anybody who registers may `+strings.Join(may, ", and "),
-			`set auth.registration = "closed", or name scopes or plans in the rules (docs/operate/checklist.md#decide-who-may-come-in)`))
-	}
+	found = append(found, c.openRouteFindings(open)...)
 	if !c.Auth.Invitations {
 		found = append(found, finding.New("auth.invitations", "whoever registers can add any user to an organization without asking that user",
 			`set auth.invitations = true in each node's file, or auth.registration = "closed"`))
@@ -73,24 +58,64 @@ func (c *Config) doorFindings() (found []Finding) {
 	return found
 }
 
-// openToStrangers reports whether a new account is enough for some request. It names the routes at which the account may only read,
-// and those at which it may write. It does not name what scopes.self_service grants on purpose.
-func (c *Config) openToStrangers() (passes bool, readable, writable []string) {
-	lacks := c.accountLacks()
-	opens := func(r routes.Rule) bool { return r.AdmitsStrangers(lacks) }
-	admits := func(r routes.Rule) bool { return opens(r) && (c.Scopes.SelfService == nil || len(r.Scopes) == 0) }
-	passes = len(c.Routes) == 0 || c.RoutesDefault == "allow"
-	for i, entry := range c.Routes {
-		passes = passes || slices.ContainsFunc(entry.Rules, opens)
-		name := routeAt(i, &entry)
-		switch {
-		case slices.ContainsFunc(entry.Rules, func(r routes.Rule) bool { return admits(r) && r.Writes() }):
-			writable = append(writable, name)
-		case slices.ContainsFunc(entry.Rules, admits):
-			readable = append(readable, name)
+// openRouteFindings has a finding for each route that anybody who registers passes. It leaves out the scopes that scopes.self_service
+// names, because they are granted on purpose.
+func (c *Config) openRouteFindings(open []accountRoute) (found []Finding) {
+	const doc = " (docs/operate/checklist.md#decide-who-may-come-in)"
+	cause, cure := "anybody who registers has every scope and may", "name plans in the rules, or set scopes.self_service"
+	list := c.Scopes.SelfService
+	onlyUnscoped := list != nil && !slices.Contains(*list, "*")
+	if onlyUnscoped {
+		cause, cure = "a rule without scopes admits every account, so anybody who registers may", "name scopes or plans in the rules"
+	} else if list != nil {
+		cure = `name plans in the rules, or replace the "*" in scopes.self_service`
+	}
+	for _, r := range open {
+		rules := slices.DeleteFunc(r.rules, func(rule routes.Rule) bool { return onlyUnscoped && len(rule.Scopes) > 0 })
+		if len(rules) == 0 {
+			continue
+		}
+		verb := "read"
+		if slices.ContainsFunc(rules, routes.Rule.Writes) {
+			verb = "write to"
+		}
+		f := finding.New("auth.registration", fmt.Sprintf(`auth.registration is "open", and %s %s %s`, cause, verb, r.name),
+			`set auth.registration = "closed", or `+cure+doc)
+		f.Subject = verb + " " + r.place
+		found = append(found, f)
+	}
+	return found
+}
+
+// accountRoute is a route with the methods and scopes of the rules that an ordinary account passes.
+type accountRoute struct {
+	name, place string
+	rules       []routes.Rule
+}
+
+// openToAccounts returns the routes at which an ordinary account passes a rule that needs a credential, in the order of the settings.
+func (c *Config) openToAccounts() (open []accountRoute) {
+	set, err := c.Compile()
+	if err != nil {
+		return nil // Validate reports it
+	}
+	passes := func(rule *route.Rule, test bool) bool {
+		key := policy.Holder{Plan: policy.PlanNone, Scopes: []string{"*"}, Test: test, SelfService: c.Scopes.SelfService != nil}
+		unmet, _ := policy.Unmet(set, &key, rule)
+		return unmet == policy.NeedsNothing
+	}
+	for _, r := range slices.SortedFunc(slices.Values(set.Routes()), func(a, b *route.CompiledRoute) int { return a.Index - b.Index }) {
+		at := accountRoute{name: routeAt(r.Index, &c.Routes[r.Index]), place: r.Place}
+		r.EachRule(func(methods []string, rule *route.Rule) {
+			if !rule.Anonymous && (passes(rule, false) || passes(rule, true)) {
+				at.rules = append(at.rules, routes.Rule{Methods: methods, Scopes: rule.Scopes})
+			}
+		})
+		if at.rules != nil {
+			open = append(open, at)
 		}
 	}
-	return passes, readable, writable
+	return open
 }
 
 // routeAt names a route by its position and its place.

@@ -2,12 +2,10 @@ package config
 
 import (
 	"fmt"
-	"net/netip"
 	"slices"
 	"strings"
 
-	"sluice/authapi/policy/route"
-	"sluice/node/config/netname"
+	"sluice/authapi/policy"
 	"sluice/node/config/routes"
 	"sluice/node/internal/finding"
 )
@@ -52,53 +50,20 @@ func (c *Config) defaultPlanFindings() []Finding {
 		"for callers without a plan, set limits.api_key and limits.user instead; if you assign this plan, give it another name")}
 }
 
-// newAnonymousFindings names the routes that begin to admit anonymous requests under the default limit in next. That limit passes
-// a quick test, and then refuses health checks, assets and webhooks.
-func (c *Config) newAnonymousFindings(next *Config) (found []Finding) {
-	limit, usual := next.Limits.Anonymous, defaultLimits().Anonymous
-	if limit.Limit != usual.Limit || limit.Window != usual.Window {
+// basicLimitFindings names the routes at which basic_limit = false changes nothing, so that no row of effects can show it.
+func (c *Config) basicLimitFindings() (found []Finding) {
+	limits, err := c.apiLimits()
+	if err != nil {
 		return nil
 	}
-	anonymous := func(r routes.Entry) bool {
-		return slices.ContainsFunc(r.Rules, func(rule routes.Rule) bool { return rule.Anonymous })
-	}
-	for i, r := range next.Routes {
-		known := slices.ContainsFunc(c.Routes, func(old routes.Entry) bool { return old.Name == r.Name && anonymous(old) })
-		if anonymous(r) && !r.AnonymousLimit.IsSet() && !known && !next.admitsOnlyExempt(&r) {
-			found = append(found, finding.New(routes.Key(i)+".anonymous_limit",
-				fmt.Sprintf("The route %s admits anonymous requests, but an address may send only %d a minute to all such routes together.", r.Name, limit.Limit),
-				`For health checks, assets or webhooks, add anonymous_limit = { limit = 600, window = "1m" } to the route.`))
+	list := routes.API(c.Routes)
+	for i := range list {
+		if policy.KeepsBasicLimit(&list[i], limits.Policies) {
+			found = append(found, finding.New(routes.Key(i)+".basic_limit",
+				fmt.Sprintf("%s (%s) has basic_limit = false, but the basic limit still applies because no policy takes its place", routes.Key(i), list[i].Name),
+				`for visitors, set anonymous_limit in the route instead; for keys and users, add rates with by = ["key"] and by = ["user"], `+
+					"without shadow, refund or a cost from the response (docs/protect/routes.md#a-higher-limit-for-one-route)"))
 		}
 	}
 	return found
-}
-
-// openSiteFindings names a route for a whole site that begins to admit visitors in next, and still takes their Bearer tokens for Sluice's.
-func (c *Config) openSiteFindings(next *Config) (found []Finding) {
-	opens := func(r routes.Entry) bool {
-		return r.Path == "/" && len(r.Rules) > 0 && !slices.ContainsFunc(r.Rules, func(rule routes.Rule) bool { return !rule.Anonymous })
-	}
-	list := routes.API(next.Routes)
-	for i, r := range next.Routes {
-		known := slices.ContainsFunc(c.Routes, func(old routes.Entry) bool { return old.Name == r.Name && opens(old) })
-		places, err := route.NewPlaces(list[i].Credentials)
-		if opens(r) && !known && err == nil && !list[i].NoCredentials && places.Bearer() {
-			found = append(found, finding.New(routes.Key(i)+".credentials",
-				fmt.Sprintf("The route %s admits visitors, but a request with your site's own Authorization: Bearer gets a 401 from Sluice.", r.Name),
-				`If the site has such tokens, write credentials = ["x-api-key"] in the route.`))
-		}
-	}
-	return found
-}
-
-// admitsOnlyExempt reports whether each of a route's allowed_networks is within an exempt network.
-func (c *Config) admitsOnlyExempt(r *routes.Entry) bool {
-	if r.AllowedNetworks == nil {
-		return false
-	}
-	exempt, _ := netname.Prefixes(c.Limits.ExemptNetworks) // both lists are valid
-	allowed, _ := netname.Prefixes(*r.AllowedNetworks)
-	return !slices.ContainsFunc(allowed, func(a netip.Prefix) bool {
-		return !slices.ContainsFunc(exempt, func(e netip.Prefix) bool { return e.Bits() <= a.Bits() && e.Contains(a.Addr()) })
-	})
 }

@@ -37,33 +37,3 @@ func TestPlanNamedDefault_GetsAWarning(t *testing.T) {
 		}
 	}
 }
-
-func TestAnonymousRoute_GetsOneNoteWhenItIsAdded(t *testing.T) {
-	t.Parallel()
-	const (
-		guarded = "[[routes]]\nname = 'health'\npath = '/health'\nrules = [{ methods = ['GET'] }]\n"
-		open    = "[[routes]]\nname = 'health'\npath = '/health'\nrules = [{ methods = ['GET'], anonymous = true }, { methods = ['PUT'], anonymous = true }]\n"
-		other   = "[[routes]]\nname = 'other'\npath = '/other'\nrules = [{ methods = ['GET'] }]\n"
-	)
-	for name, tt := range map[string]struct {
-		own, before, after string
-		want               int
-	}{
-		"added":                    {after: open, want: 1},
-		"opened":                   {before: guarded, after: open, want: 1},
-		"the default is written":   {after: "limits.anonymous = { limit = 10, window = '60s' }\n" + open, want: 1},
-		"applied again":            {before: other + open, after: open + other},
-		"moved from the node":      {own: open, after: open},
-		"with its own limit":       {after: open + "anonymous_limit = { limit = 10 }"},
-		"with another basic limit": {after: "limits.anonymous.limit = 600\n" + open},
-		"guarded":                  {after: guarded},
-		"only exempt networks":     {after: "limits.exempt_networks = ['10.0.0.0/8']\n" + open + "allowed_networks = ['10.1.0.0/16', '10.2.0.1']"},
-		"a wider network":          {after: "limits.exempt_networks = ['10.0.0.0/16']\n" + open + "allowed_networks = ['10.0.0.0/8']", want: 1},
-	} {
-		own := loadWith(t, tt.own)
-		in := Inputs{Own: &own, Before: mustOverlay(t, own, tt.before), Live: mustOverlay(t, own, tt.after)}
-		if got := findingsAt(in, "routes[0].anonymous_limit"); len(got) != tt.want {
-			t.Errorf("%s: got %q, want %d notes", name, got, tt.want)
-		}
-	}
-}

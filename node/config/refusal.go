@@ -38,11 +38,11 @@ func isAmong(ids []string, f Finding) bool {
 	return found
 }
 
-// refusable identifies the findings that the edition would refuse. The result is sorted.
+// refusable identifies the findings that the edition would refuse, and those that are logged once. The result is sorted.
 func refusable(found []Finding) []string {
 	var ids []string
 	for _, f := range found {
-		if f.Refused {
+		if f.Refused || f.Once {
 			ids = append(ids, f.Subject)
 		}
 	}
@@ -93,6 +93,11 @@ func RecordRun(in Inputs, version uint64, found []Finding) datadir.LastRun {
 		found = slices.Concat(found, Check(Inputs{Live: &LiveSettings{Config: *in.Own}, Own: in.Own}))
 	}
 	return datadir.LastRun{Edition: in.Own.Edition, Settings: version, Sections: in.ownSections(), Findings: refusable(found)}
+}
+
+// ToLog returns the findings without those that are logged once, and that the last run had.
+func ToLog(found []Finding, last *datadir.LastRun) []Finding {
+	return slices.DeleteFunc(slices.Clone(found), func(f Finding) bool { return f.Once && isAmong(last.Findings, f) })
 }
 
 // ownSections returns a digest of each live section that is in force as the node's own configuration has it.

@@ -54,7 +54,8 @@ func (c *Config) impliedResources() []string {
 func (v *validator) routes(own []routes.Entry) {
 	c := v.c
 	checker := routes.Checker{
-		Routes: c.Routes, Own: own, Origins: c.origins, Kept: v.kept, APIHosts: c.APIHosts, CookieSessions: c.Auth.CookieSessions,
+		Routes: c.Routes, Own: own, Origins: c.origins, Kept: v.kept, WithoutFiles: c.withoutFiles,
+		APIHosts: c.APIHosts, CookieSessions: c.Auth.CookieSessions,
 		HasIssuers: len(c.Auth.Issuers) > 0, Resources: c.resources(), Plans: slices.Sorted(maps.Keys(c.Plans)),
 		Fail: v.fail, Also: v.also, OneOf: v.oneOf, Between: v.between, Count: v.count, Words: v.words,
 	}

@@ -10,7 +10,6 @@ import (
 	"sluice/node/internal/finding"
 	"sluice/node/logging"
 	"sluice/node/tomlfile"
-	"sluice/raftfsm/state"
 )
 
 // This file checks scopes.self_service, and names the guarded routes that every account passes without it.
@@ -65,24 +64,13 @@ func (c *Config) selfServiceFindings() (found []Finding) {
 	if c.Auth.Registration == "open" { // doorFindings names these routes among others
 		return nil
 	}
-	var names []string
-	for i, entry := range c.Routes {
-		if slices.ContainsFunc(entry.Rules, func(r routes.Rule) bool { return len(r.Scopes) > 0 && r.AdmitsStrangers(scopes.ForeignScope) }) {
-			names = append(names, routeAt(i, &entry))
+	for _, r := range c.openToAccounts() {
+		if slices.ContainsFunc(r.rules, func(rule routes.Rule) bool { return len(rule.Scopes) > 0 }) {
+			f := finding.New(selfServiceKey, "every account has every scope in its personal organization, and so passes "+r.name,
+				"list what every account may do in scopes.self_service, which may be [], or switch to the edition 2027 (docs/operate/edition.md#scopes)")
+			f.Subject = "scopes at " + r.place
+			found = append(found, f)
 		}
 	}
-	if names == nil {
-		return nil
-	}
-	return []Finding{finding.New(selfServiceKey,
-		"every account has every scope in its personal organization, and so passes "+strings.Join(names, ", "),
-		"list what every account may do in scopes.self_service, which may be [], or switch to the edition 2027 (docs/operate/edition.md#scopes)")}
-}
-
-// accountLacks returns a function that reports whether a new account lacks a scope that a rule asks for.
-func (c *Config) accountLacks() func(scope string) bool {
-	scopes, list := c.catalog(), c.Scopes.SelfService
-	return func(scope string) bool {
-		return scopes.ForeignScope(scope) || (list != nil && !state.ScopeAllows(*list, scope))
-	}
+	return found
 }

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -89,17 +90,17 @@ func TestSelfService_Findings(t *testing.T) {
 auth.invitations = true
 `
 	const closed, open = "auth.registration = 'closed'\n", "auth.registration = 'open'\n"
-	for text, want := range map[string]string{
-		closed:                                "and so passes routes[0] (/admin), routes[2] (/notes): list",
-		open:                                  "has every scope and may write to routes[0] (/admin), and read routes[2] (/notes), routes[3] (/app): set",
-		"edition = 2027\n":                    "",
-		closed + "scopes.self_service = []\n": "",
-		open + "scopes.self_service = ['notes:*']\n":  "anybody who registers may read routes[3] (/app): set",
-		closed + "scopes.self_service = ['note:*']\n": "has note:*, but Sluice knows no such resource of your application",
+	for text, want := range map[string][]string{
+		closed:                                {"and so passes routes[0] (/admin): list", "and so passes routes[2] (/notes): list"},
+		open:                                  {"has every scope and may write to routes[0] (/admin): set", "may read routes[2] (/notes)", "may read routes[3] (/app)"},
+		"edition = 2027\n":                    nil,
+		closed + "scopes.self_service = []\n": nil,
+		open + "scopes.self_service = ['notes:*']\n":  {"anybody who registers may read routes[3] (/app): set"},
+		closed + "scopes.self_service = ['note:*']\n": {"has note:*, but Sluice knows no such resource of your application"},
 	} {
 		cfg := loadText(t, text+routes)
 		got := finding.Texts(append(cfg.selfServiceFindings(), cfg.doorFindings()...))
-		if len(got) != min(len(want), 1) || !strings.Contains(strings.Join(got, ""), want) {
+		if !slices.EqualFunc(got, want, strings.Contains) {
 			t.Errorf("%q: got %q, want %q", text, got, want)
 		}
 	}

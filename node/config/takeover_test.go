@@ -32,20 +32,14 @@ func TestTakeover_Messages(t *testing.T) {
 	)
 	own := loadWith(t, app, "SLUICE_EDITION=2027")
 	for name, tt := range map[string]struct{ before, after, want string }{
-		"settings": {after: app + files + upstream + all, want: "GET /files now goes to the route files instead of app. " +
-			`So the defaults replace these settings of app: max_body_bytes = 33554432. To keep them, write parent = "app" in files.`},
-		"methods": {after: app + login, want: "GET /login now goes to the route login instead of app. " +
-			"It is refused, because login has no rule for GET, PUT, PATCH, DELETE. If your application serves these methods there, add a rule"},
-		"exact root": {
-			after: app + "[[routes]]\nname = 'home'\npath = '/'\nexact = true\nparent = 'app'\nrules = [{ methods = ['GET'] }]", want: "POST / now",
-		},
-		"no longer exact": {
-			before: app + files + "exact = true\n" + upstream + all, after: app + files + upstream + all, want: "GET /files/x now",
-		},
+		"settings": {after: app + files + upstream + all, want: "/files now goes to the route files, which has the defaults in place of these settings of app: " +
+			`max_body_bytes = 33554432. To keep them, copy them into files, or write parent = "app" there. A child also spends`},
+		"a child":             {after: app + login},
+		"no longer exact":     {before: app + files + "exact = true\n" + upstream + all, after: app + files + upstream + all, want: "now goes to the route files"},
 		"another host":        {after: app + "[[routes]]\nname = 'b'\nhost = 'b.example'\npath = '/'\n" + upstream + all, want: "copy them into b."},
 		"another upstream":    {after: app + files + "upstream = 'http://127.0.0.1:2'\n" + all, want: "copy them into files."},
 		"no upstream":         {after: app + files + all, want: `upstream = "http://127.0.0.1:1"`},
-		"with a new child":    {after: app + files + upstream + all + inner + "parent = 'files'", want: "route files instead"},
+		"with a new child":    {after: app + files + upstream + all + inner + "parent = 'files'", want: "route files, which"},
 		"the wrong parent":    {before: app + slow, after: app + slow + inner + "parent = 'app'", want: `parent = "files"`},
 		"applied again":       {before: app + login, after: login + app},
 		"renamed":             {before: app + login, after: app + login + "name = 'door'"},
@@ -73,7 +67,6 @@ func TestTakeover_GeneratedPairs(t *testing.T) {
 	}
 	methods := [][]string{{"*"}, {"GET"}, {"POST"}, {"GET", "POST", "PURGE"}}
 	rules := func(list []string) string { return "rules = [{ methods = ['" + strings.Join(list, "', '") + "'] }]\n" }
-	admits := func(list []string, method string) bool { return list[0] == "*" || slices.Contains(list, method) }
 	own := loadWith(t, "", "SLUICE_EDITION=2027")
 	for seed := range uint64(200) {
 		random := rand.New(rand.NewPCG(seed, 0))
@@ -102,13 +95,6 @@ func TestTakeover_GeneratedPairs(t *testing.T) {
 			added += rules(ofNew)
 		}
 		got := strings.Join(changeFindings(t, own, takeoverTitle, above, above+added), "\n")
-		_, stopped, _ := strings.Cut(got, "no rule for")
-		for _, method := range []string{"GET", "POST", "DELETE", "PURGE"} {
-			named := method != "PURGE" || slices.Contains(ofAbove, method)
-			if stops := named && admits(ofAbove, method) && !admits(ofNew, method); strings.Contains(stopped, method) != stops {
-				t.Errorf("%s%s\ngot %q, want %s in it: %t", above, added, got, method, stops)
-			}
-		}
 		for name, lost := range want {
 			if strings.Contains(got, " "+name) != lost {
 				t.Errorf("%s%s\ngot %q, want %s in it: %t", above, added, got, name, lost)
@@ -128,10 +114,21 @@ func TestConsole_OnlyTheChangeThatTurnsItOffWarns(t *testing.T) {
 		return fmt.Sprintf("[[routes]]\npath = '/%s'\nupstream = 'http://127.0.0.1:1'\nrules = [{ methods = ['GET'], anonymous = true }]\n", name)
 	}
 	own := loadWith(t, "", "SLUICE_API_HOSTS=localhost")
-	if got := changeFindings(t, own, title, "", page("shop")); len(got) != 1 || !strings.HasPrefix(got[0], "the route shop lets") {
+	if got := changeFindings(t, own, title, "", page("shop")); len(got) != 1 || !strings.Contains(got[0], "of the route shop") {
 		t.Errorf("got %q, want a warning that names shop", got)
 	}
 	if got := changeFindings(t, own, title, page("shop"), page("blog/new")+page("shop")); got != nil {
 		t.Errorf("the next apply: got %q, want no warning", got)
 	}
+}
+
+func TestChild_AdviceForEmptyNetworksWorks(t *testing.T) {
+	t.Parallel()
+	office := catchAll + "allowed_networks = ['10.0.0.0/8']\n"
+	const cure = `["0.0.0.0/0", "::/0"]`
+	_, err := Default().WithSettings("s.toml", office+childAt("/open", "allowed_networks = []"))
+	if got := fmt.Sprint(err); !strings.Contains(got, cure) || strings.Contains(got, "leave the setting out") {
+		t.Errorf("got %q, want the cure %s", got, cure)
+	}
+	mustOverlay(t, Default(), office+childAt("/open", "allowed_networks = "+cure))
 }

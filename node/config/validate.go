@@ -62,17 +62,26 @@ func (v *validator) build() {
 	if len(v.problems) > 0 {
 		return
 	}
-	live, err := v.c.APILive()
-	if err == nil {
-		err = live.Check()
-	}
 	var route *authapi.RouteError
-	switch {
+	switch err := v.c.checkLive(); {
 	case errors.As(err, &route):
 		v.fail(fmt.Sprintf("routes[%d].path", route.Index), "%v", route.Err)
 	case err != nil:
 		v.fail("", "%v", err)
 	}
+}
+
+// checkLive returns the error with which package authapi would refuse the live settings.
+func (c *Config) checkLive() error {
+	if c.withoutFiles {
+		_, err := c.Compile()
+		return err
+	}
+	live, err := c.APILive()
+	if err != nil {
+		return err
+	}
+	return live.Check()
 }
 
 type validator struct {

@@ -10,7 +10,7 @@ type LastRun struct {
 	Settings uint64 `json:"settings"`
 	// Sections has a digest of each live section that the node took from its own configuration.
 	Sections map[string]string `json:"sections"`
-	// Findings identifies the findings that the edition would have refused. It is sorted.
+	// Findings identifies the findings that the edition would have refused, and those that are logged once. It is sorted.
 	Findings []string `json:"findings"`
 }
 

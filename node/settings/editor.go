@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/effects"
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
 	"sluice/node/consensus"
@@ -72,22 +73,24 @@ func (e *Editor) propose(ctx context.Context, by authapi.Operator, c Change, exp
 	if c.Restores != nil {
 		s.Rollback, s.Restores = true, *c.Restores
 	}
+	caller := ctx
 	ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
 	defer cancel()
 	if err := e.replica.Freshness().CatchUp(ctx); err != nil {
 		return adminapi.SettingsApplied{}, err
 	}
 	e.settings.Adopt()
-	plan, removal, err := e.settings.plan(c)
+	plan, err := e.settings.plan(c)
 	if err != nil {
 		return adminapi.SettingsApplied{}, err
 	}
-	out := adminapi.SettingsApplied{SettingsPlan: plan}
+	out := adminapi.SettingsApplied{SettingsPlan: plan.SettingsPlan}
+	out.Effects = []effects.Effect{}
 	if plan.Version != expected {
 		return out, errSettingsMoved(plan.Version, expected)
 	}
 	if plan.NeedsPrune && !c.Prune {
-		return out, errNeedsPrune(source, removal)
+		return out, errNeedsPrune(source, plan.removal)
 	}
 	// A file's text is stored even if it is in force already, so that the cluster remembers the file.
 	fromFile := s.FileDigest != ""
@@ -120,6 +123,7 @@ func (e *Editor) propose(ctx context.Context, by authapi.Operator, c Change, exp
 	}
 	e.settings.Adopt()
 	out.Version, out.Applied = s.Version, true
+	e.settings.addEffects(caller, &out.SettingsPlan, plan.before, plan.after) // only now, so that they cannot delay the change
 	return out, nil
 }
 

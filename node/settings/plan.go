@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"strings"
@@ -8,6 +9,7 @@ import (
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
 	"sluice/node/config"
+	"sluice/node/internal/finding"
 )
 
 // Change is a document that is meant to become the newest version.
@@ -20,22 +22,37 @@ type Change struct {
 	Prune bool
 }
 
-// Plan checks a document and says what applying it would change.
-func (lv *Live) Plan(c Change) (adminapi.SettingsPlan, error) {
-	plan, _, err := lv.plan(c)
-	return plan, err
+// Plan checks a document and says what applying it would change. With all, the effects are the document's whole table.
+func (lv *Live) Plan(ctx context.Context, c Change, all bool) (adminapi.SettingsPlan, error) {
+	p, err := lv.plan(c)
+	if err != nil {
+		return adminapi.SettingsPlan{}, err
+	}
+	if all {
+		p.before = nil
+	}
+	lv.addEffects(ctx, &p.SettingsPlan, p.before, p.after)
+	return p.SettingsPlan, nil
 }
 
-func (lv *Live) plan(c Change) (plan adminapi.SettingsPlan, removal config.Removal, err error) {
+// planned is a plan without its effects, and what they follow from.
+type planned struct {
+	adminapi.SettingsPlan
+	removal       config.Removal
+	before, after *config.Config
+}
+
+func (lv *Live) plan(c Change) (plan planned, err error) {
 	running, newest := lv.now.Load(), lv.Newest()
 	if running.version == newest.Version && c.Text != newest.Text && sameDocument(c.Text, running.document()) {
 		// A new version would change something: it would override the files of all nodes with this one's.
-		return adminapi.SettingsPlan{Version: newest.Version, Same: true, Changes: []adminapi.SettingChange{}, Notes: []string{}}, removal, nil
+		same := adminapi.SettingsPlan{Version: newest.Version, Same: true, Changes: []adminapi.SettingChange{}, Notes: []string{}}
+		return planned{SettingsPlan: same, before: &running.live.Config, after: &running.live.Config}, nil
 	}
 	base := lv.settingsBase()
 	next, err := base.WithSettings(c.Source, c.Text)
 	if err != nil {
-		return plan, removal, settingsProblem(err)
+		return plan, settingsProblem(err)
 	}
 	before := running.replaced(base)
 	in := config.Inputs{Live: &next, Own: &base, Before: before}
@@ -45,33 +62,35 @@ func (lv *Live) plan(c Change) (plan adminapi.SettingsPlan, removal config.Remov
 	found, current := config.Check(in), config.Check(config.Inputs{Live: before, Own: &base})
 	if c.Restores == nil {
 		if err := config.RefuseChange(&next, found, current); err != nil {
-			return plan, removal, settingsProblem(err)
+			return plan, settingsProblem(err)
 		}
 	}
 
-	removal = config.Removed(before, &next)
-	plan = adminapi.SettingsPlan{
+	removal := config.Removed(before, &next)
+	plan = planned{removal: removal, before: &before.Config, after: &next.Config}
+	plan.SettingsPlan = adminapi.SettingsPlan{
 		Version: newest.Version, Same: newest.Version > 0 && newest.Text == c.Text && newest.Templates == next.Templates(),
 		Changes: before.Config.LiveChanges(&next.Config), Notes: []string{},
 		Removed: removal.Keys, NeedsPrune: removal.Keys != nil && base.Edition != 0 && c.Restores == nil,
 	}
+	config.MarkDefaults(plan.Changes, plan.before, plan.after)
 	// A finding is left out only if it is about the node's own configuration and holds already.
 	own := config.Check(config.Inputs{Live: &config.LiveSettings{Config: base}, Own: &base})
 	holding := config.Without(own, config.Without(own, current))
-	for _, f := range config.Abridged(config.Without(found, holding)) {
-		plan.Notes = append(plan.Notes, f.String())
-	}
+	fresh, standing := config.Standing(found, current)
+	plan.Standing = finding.Texts(config.Abridged(config.Without(standing, holding)))
+	plan.Notes = append(append(plan.Notes, plan.Standing...), finding.Texts(config.Abridged(fresh))...)
 	if !onlyLimits(plan.Changes) {
 		lost, err := lv.consequences(&before.Config, &next.Config, changeTimeout)
 		if err != nil {
-			return plan, removal, err
+			return plan, err
 		}
 		plan.Notes = append(plan.Notes, lost...)
 	}
 	if removal.Keys != nil {
 		plan.Notes = append(plan.Notes, "This removes "+removal.Text+".")
 	}
-	return plan, removal, nil
+	return plan, nil
 }
 
 // sameDocument reports whether two texts differ at most in the space around them, and in the comment that names a copy's version.

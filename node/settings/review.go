@@ -57,7 +57,7 @@ func (lv *Live) accept(in config.Inputs, running *runningSettings, found []confi
 }
 
 func (lv *Live) logFindings(found []config.Finding) {
-	for _, f := range config.Abridged(found) {
+	for _, f := range config.Abridged(config.ToLog(found, new(lv.data.LastRun()))) {
 		lv.log.Warn(f.Check, "component", "settings", "setting", f.Setting, "problem", f.String())
 	}
 }

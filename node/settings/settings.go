@@ -89,6 +89,7 @@ type Live struct {
 	review     review
 	warnings   lastWarnings
 	lastRoutes lastRoutes
+	sampling   chan struct{} // has an element while effects are computed
 
 	fileFailure atomic.Pointer[error] // see FileFailure
 }
@@ -97,6 +98,7 @@ type Live struct {
 func New(c Config) (*Live, error) {
 	lv := &Live{
 		log: c.Log, fsm: c.FSM, limits: c.Limits, api: c.API, base: c.Node, data: c.Data, overridden: c.Data.OverriddenConfig(),
+		sampling: make(chan struct{}, 1),
 	}
 	own := runningSettings{live: config.LiveSettings{Config: c.Node}}
 	lv.putInForce(own.next(c.Node, lv.Newest(), nil), true)

@@ -19,12 +19,15 @@ func (v *Checker) access(key string, r *Entry) {
 			v.Also(key+".upstream_headers"))
 	}
 	if r.AllowedNetworks != nil {
-		v.networks(key+".allowed_networks", *r.AllowedNetworks)
+		v.networks(key+".allowed_networks", *r.AllowedNetworks, r.Parent != "")
 	}
 }
 
-func (v *Checker) networks(key string, list []string) {
+func (v *Checker) networks(key string, list []string, isChild bool) {
 	switch {
+	case len(list) == 0 && isChild:
+		v.Fail(key, "is empty, so no request could pass: name the networks. Without the setting, the route has those of its parent. "+
+			`To admit every address, write ["0.0.0.0/0", "::/0"]`)
 	case len(list) == 0:
 		v.Fail(key, "is empty, so no request could pass: name the networks, or leave the setting out to admit every address")
 	case len(list) > route.MaxNetworks:

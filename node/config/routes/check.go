@@ -28,6 +28,8 @@ type Checker struct {
 	Origins *tomlfile.Origins // nil if the configuration was not loaded
 	// Kept is set for settings that are already in force. Checks that earlier releases did not have are then skipped.
 	Kept bool
+	// WithoutFiles means that the files which routes name may be missing.
+	WithoutFiles bool
 	// Own are the routes of the node's own configuration. Only they can pair upstream_headers with upstreams. Otherwise whoever may
 	// change the live settings could make the node send its secrets anywhere.
 	Own []Entry
@@ -163,7 +165,7 @@ func (v *Checker) upstreams(key string, r *Entry) {
 	if r.UpstreamCAFile == "" {
 		return
 	}
-	if _, err := secret.LoadPool(r.UpstreamCAFile); err != nil {
+	if _, err := secret.LoadPool(r.UpstreamCAFile); err != nil && !v.WithoutFiles {
 		v.Fail(key+".upstream_ca_file", "%v", err)
 	} else if r.gateway() && !secure {
 		v.Fail(key+".upstream_ca_file", "means nothing without an https upstream")

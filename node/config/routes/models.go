@@ -46,7 +46,7 @@ func (v *Checker) modelSettings(key string, r *Entry) {
 	if r.UpstreamHeaders != "" && !slices.ContainsFunc(v.Own, r.sendsHeadersLike) {
 		v.Fail(key+".upstream_headers", "does not change live: each node's configuration needs a route with this file, by its absolute path, "+
 			"and with the same upstreams, upstream_ca_file and preserve_host")
-	} else if _, err := r.readUpstreamHeaders(); err != nil {
+	} else if _, err := r.readUpstreamHeaders(); err != nil && !v.WithoutFiles {
 		v.Fail(key+".upstream_headers", "%v", err)
 	}
 }

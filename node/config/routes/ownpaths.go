@@ -164,14 +164,14 @@ func ConsoleFindings(list []Entry, apiHosts []string, console authapi.ConsoleCon
 	if err != nil || console.Off || console.Host != "" {
 		return nil
 	}
-	const why = "because the application's scripts could act as a signed-in user"
-	const cure = "give the console its own host name in console.host, or set console.public = false"
+	const why = "A script from your application could otherwise act as a user who is signed in there."
+	const cure = "If your users need it, give it its own host name with console.host in each node's file"
 	if len(apiHosts) == 0 && console.Rival(m.Routes(), nil, false) != nil {
-		return []finding.Finding{finding.New("console.host", "gateway routes turn the users' console (/console) off, "+why, cure)}
+		return []finding.Finding{finding.New("console.host", "The users' console (/console) is off, because gateway routes share its host name. "+why, cure)}
 	}
 	for _, host := range apiHosts {
 		if r := console.Rival(m.Routes(), []byte(host), true); r != nil {
-			cause := fmt.Sprintf("the route %s lets browsers open pages on %s, and turns the users' console (/console) off there, %s", r.Name, host, why)
+			cause := fmt.Sprintf("The users' console (/console) is off on %s, because a browser can get responses of the route %s there. %s", host, r.Name, why)
 			return []finding.Finding{finding.New("console.host", cause, cure)}
 		}
 	}

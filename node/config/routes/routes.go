@@ -250,14 +250,24 @@ func Load(list []Entry) ([]authapi.Route, error) {
 	return routes, nil
 }
 
-// Values lists the settings of the routes, each below "routes." and its name.
-func Values(list []Entry) (values []tomlfile.Value) {
+// ValueNames returns the names under which [Values] lists the routes. A repeated name gets a number.
+func ValueNames(list []Entry) (names []string) {
 	named := map[string]int{}
 	for _, r := range list {
 		name := r.apiName()
-		if named[name]++; named[name] > 1 {
+		named[name]++
+		if named[name] > 1 {
 			name += fmt.Sprintf("#%d", named[name])
 		}
+		names = append(names, name)
+	}
+	return names
+}
+
+// Values lists the settings of the routes, each below "routes." and its name.
+func Values(list []Entry) (values []tomlfile.Value) {
+	for i, name := range ValueNames(list) {
+		r := list[i]
 		l := tomlfile.NewListing("routes."+name+".", r.withPlaces())
 		l.Skip("name")
 		l.Always("path", "credentials")

@@ -14,8 +14,10 @@ type Finding struct {
 	// Refused means that the edition refuses the finding if it is new. Without the edition, every finding is a warning.
 	Refused bool
 	// Subject tells whether two versions of the settings have the same finding. So it has names, and no positions or limits.
-	// It is required if Refused is set.
+	// It is required if Refused or Once is set.
 	Subject string
+	// Once means that a node logs the finding only when it is new, and not at each start and reload.
+	Once bool
 
 	Check string // the title of the check; the list of checks sets it
 }

@@ -1,4 +1,4 @@
-// Package impact reports which customers lose something if the settings change, and whose requests would not be counted.
+// Package impact counts the customers whom a change of the settings affects. Package effects says what happens to their requests.
 //
 // Start with [Change.Notes]. Records name plans, policies and routes, and no index leads back from those names. So the records
 // are read, for a limited time (count.go, risks.go, selfservice.go). The callers of routes follow from the settings alone (routes.go).
@@ -49,8 +49,7 @@ func (c *Change) Notes() ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	routes := c.routes()
-	notes := slices.Concat(c.planNotes(n), c.policyNotes(n), c.accessNotes(n, routes), c.uncountedNotes(routes), c.riskNotes(), selfService)
+	notes := slices.Concat(c.planNotes(n), c.policyNotes(n), c.accessNotes(n, c.routes()), c.riskNotes(), selfService)
 	if n.partial && c.Before != nil {
 		notes = append(notes, fmt.Sprintf("Not all customers could be read within %s, so the change may affect more of them", c.Timeout))
 	}

@@ -2,7 +2,6 @@ package impact
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -13,11 +12,6 @@ import (
 
 // coverage is the result of [policy.Set.Coverage].
 type coverage map[policy.Caller]policy.Payment
-
-// paid reports whether a quota or a balance counts any caller.
-func (v coverage) paid() bool {
-	return slices.Contains(slices.Collect(maps.Values(v)), policy.Counted)
-}
 
 // routeChange is a route of the new settings. before is nil if the route is new, or if the previous settings are not known.
 type routeChange struct {
@@ -157,108 +151,4 @@ func routesText(names []string) string {
 		return "the route " + names[0]
 	}
 	return "the routes " + list(names)
-}
-
-// uncountedNotes names the callers that pass a paid route without spending a quota or a balance, unless they did so before.
-// That is often intended, so only the change that causes it has a note.
-func (c *Change) uncountedNotes(routes []routeChange) (notes []string) {
-	if c.Before == nil {
-		return nil
-	}
-	groups := map[string][]policy.Caller{}
-	at := map[string][]string{}
-	for _, r := range routes {
-		wasPaid := r.before.paid()
-		if !wasPaid && !r.after.paid() {
-			continue
-		}
-		var fresh []policy.Caller
-		for caller, payment := range r.after {
-			if payment == policy.Uncounted && !operatorsChoice(caller, r.after) && (!wasPaid || r.before[caller] != policy.Uncounted) {
-				fresh = append(fresh, caller)
-			}
-		}
-		if len(fresh) > 0 {
-			free := widestGroups(fresh, r.after)
-			who := fmt.Sprint(free)
-			groups[who] = free
-			at[who] = append(at[who], r.name)
-		}
-	}
-	for _, who := range slices.Sorted(maps.Keys(at)) {
-		notes = append(notes, c.freeNote(groups[who], routesText(at[who])))
-	}
-	return notes
-}
-
-// operatorsChoice reports whether a caller passes a route that is sold to owners only if an operator gives its organization a plan.
-// No setting can keep such a caller out, so a warning would never end.
-func operatorsChoice(caller policy.Caller, v coverage) bool {
-	owned, ownerless := caller, caller
-	owned.Kind, ownerless.Kind = policy.OwnersKeys, policy.OwnerlessKeys
-	return (caller.Kind == policy.OwnerlessKeys || caller.Kind == policy.Users) && caller.Plan != policy.PlanNone &&
-		v[owned] == policy.Counted && v[ownerless] != policy.Counted
-}
-
-// groupsOf returns the groups that contain a caller, the widest first. An empty field stands for all values.
-func groupsOf(c policy.Caller) []policy.Caller {
-	return []policy.Caller{
-		{}, {Kind: c.Kind}, {Plan: c.Plan}, {Method: c.Method},
-		{Kind: c.Kind, Plan: c.Plan}, {Kind: c.Kind, Method: c.Method}, {Plan: c.Plan, Method: c.Method}, c,
-	}
-}
-
-// widestGroups returns for each caller a group in which no caller is counted. It prefers the group that has most of the callers.
-func widestGroups(callers []policy.Caller, v coverage) (groups []policy.Caller) {
-	counted := map[policy.Caller]bool{}
-	for caller, payment := range v {
-		for _, group := range groupsOf(caller) {
-			counted[group] = counted[group] || payment == policy.Counted
-		}
-	}
-	size := map[policy.Caller]int{}
-	for _, caller := range callers {
-		for _, group := range groupsOf(caller) {
-			if !counted[group] {
-				size[group]++
-			}
-		}
-	}
-	for _, caller := range callers {
-		best := slices.MaxFunc(groupsOf(caller), func(a, b policy.Caller) int { return size[a] - size[b] })
-		groups = append(groups, best)
-	}
-	slices.SortFunc(groups, func(a, b policy.Caller) int {
-		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Plan, b.Plan), cmp.Compare(a.Method, b.Method))
-	})
-	return slices.Compact(groups)
-}
-
-// freeNote returns a sentence for each of the first groups, and then the cure.
-func (c *Change) freeNote(groups []policy.Caller, routes string) string {
-	const most = 6
-	var sentences []string
-	for _, group := range groups[:min(len(groups), most)] {
-		sentences = append(sentences, c.freeSentence(group, routes))
-	}
-	if len(groups) > most {
-		sentences = append(sentences, "So can some other callers")
-	}
-	return strings.Join(sentences, ". ") + ". If they should pay, add a quota or balance for them, or keep them out with the route's rules"
-}
-
-// freeSentence returns a text such as "Test keys can use the route app for free".
-func (c *Change) freeSentence(group policy.Caller, routes string) string {
-	who, verb := cmp.Or(group.Kind, "callers"), "use"
-	if group.Method != "" {
-		verb = "send " + group.Method + " requests to"
-	}
-	text := fmt.Sprintf("%s can %s %s for free", strings.ToUpper(who[:1])+who[1:], verb, routes)
-	switch group.Plan {
-	case "":
-		return text
-	case policy.PlanNone:
-		return text + " if they have no plan"
-	}
-	return text + " if they have the plan " + c.After.PlanName(group.Plan)
 }

@@ -46,26 +46,6 @@ func (cases changeCases) run(t *testing.T, about string, lasts bool) {
 	}
 }
 
-func TestHandover_SaysWhereRequestsGoAndWhatTheyLose(t *testing.T) {
-	t.Parallel()
-	const scoped = "rules = [{ methods = ['*'], scopes = ['events:read'] }]"
-	reports := childAt("/reports", scoped)
-	open := strings.Replace(catchAll, "['*']", "['*'], anonymous = true", 1)
-	everything := "allowed_networks = ['10.0.0.0/8']\nrules = [{ methods = ['POST'], plans = ['pro'], environments = ['live'] }]\n[plans.pro]\nlimit = 5"
-	changeCases{
-		"moved": {catchAll + reports, catchAll + childAt("/analytics", scoped),
-			"GET /reports now goes to the route app, because r no longer has that path. It passes without these guards of r: scopes."},
-		"removed":         {catchAll + childAt("/api/v1", ""), catchAll, "GET /api/v1 now goes to the route app, because r no longer has that path. To refuse"},
-		"made exact":      {catchAll + reports, catchAll + reports + "exact = true", "GET /reports/x now"},
-		"given a host":    {catchAll + reports, catchAll + reports + "host = 'a.example'", "GET /reports now"},
-		"paid":            {catchAll + childAt("/a", "") + credits, catchAll + childAt("/b", "") + credits, "of r: payment."},
-		"all other kinds": {open + childAt("/a", everything), open, "of r: credential, plans, environments, networks."},
-		"renamed":         {before: catchAll + reports, after: catchAll + strings.Replace(reports, "'r'", "'s'", 1)},
-		"widened":         {before: catchAll + childAt("/reports/old", scoped), after: catchAll + reports},
-		"no route left":   {before: catchAll, after: strings.Replace(catchAll, "'/'", "'/app'", 1)},
-	}.run(t, "no longer has that path", false)
-}
-
 func TestTestKeys_TheFirstRuleForThemNamesTheOtherRoutes(t *testing.T) {
 	t.Parallel()
 	staging := childAt("/staging", "rules = [{ methods = ['*'], environments = ['test'] }]")
@@ -83,6 +63,7 @@ func TestUnpaidRoutes_BesideCostsFromResponses(t *testing.T) {
 	t.Parallel()
 	const post = "rules = [{ methods = ['POST'] }]\n"
 	sold := childAt("/v1/messages", post)
+	data := strings.Replace(catchAll, "'/'", "'/data'", 1) + "[[limits.policies]]\nname = 'calls'\nby = ['owner']\nlimit = 100\nwindow = 'month'\nroutes = ['app']\n"
 	changeCases{
 		"catch-all":        {catchAll, catchAll + sold + byTokens, "POST /x reaches the same upstream for free, through the route app."},
 		"header":           {catchAll + sold + credits, catchAll + sold + credits + "cost_header = 'X-Cost'", "through the route app."},
@@ -91,6 +72,7 @@ func TestUnpaidRoutes_BesideCostsFromResponses(t *testing.T) {
 		"only GET":         {before: catchAll, after: strings.Replace(catchAll, "'*'", "'GET'", 1) + sold + byTokens},
 		"other callers":    {before: catchAll, after: strings.Replace(catchAll, "['*']", "['*'], scopes = ['events:read']", 1) + sold + byTokens},
 		"exact":            {before: catchAll, after: catchAll + "exact = true\n" + strings.Replace(sold, "parent = 'app'\n", sameUpstream, 1) + byTokens},
+		"two products":     {before: data, after: data + strings.Replace(sold, "parent = 'app'\n", sameUpstream, 1) + byTokens},
 		"both are paid":    {before: catchAll, after: catchAll + sold + strings.Replace(byTokens, "['r']", "['app']", 1)},
 	}.run(t, "for free", false)
 }
