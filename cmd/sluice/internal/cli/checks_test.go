@@ -73,8 +73,10 @@ var checkSamples = map[string]checkSample{
 	"a listener trusts every caller":            {says: "whoever reaches it is trusted", file: "grpc.listen = ':0'"},
 	"every user of this machine is an operator": {says: "can take over any account"},
 	"a route may surprise":                      {says: "proxies log queries", live: sampleRoute + "credentials = ['query:key']"},
-	"routes turn the console off":               {says: "(/console) off", live: strings.Replace(sampleRoute, "['*']", "['*'], anonymous = true", 1)},
-	"a host has no certificate":                 {says: "no certificate covers auth.example.com", file: sampleACME + "public_url = 'https://auth.example.com'"},
+	"routes turn the console off": {
+		says: "(/console) is off", before: []string{}, live: strings.Replace(sampleRoute, "['*']", "['*'], anonymous = true", 1),
+	},
+	"a host has no certificate": {says: "no certificate covers auth.example.com", file: sampleACME + "public_url = 'https://auth.example.com'"},
 	"a route leads around a guard": {
 		says: "reaches your application through app, without the scopes of",
 		live: sampleRoute + "[[routes]]\npath = '/'\nrules = [{ methods = ['*'], scopes = ['admin:write'] }]\n",
@@ -87,7 +89,7 @@ var checkSamples = map[string]checkSample{
 		file: "auth.registration = 'closed'", live: strings.Replace(sampleRoute, "['*']", "['*'], scopes = ['admin:write']", 1),
 	},
 	"a route takes other tokens than it seems to": {
-		says: "several issuers or audiences alike", live: sampleRoute + strings.Replace(sampleIssuer, "'api'", "['api', 'mcp']", 1),
+		says: "but also every API key and user", live: sampleRoute + sampleIssuer + "routes = ['app']\nrequire.team = 'ours'",
 	},
 	"an issuer serves strangers too": {
 		// With pasted keys, the node does not ask the issuer for them.
@@ -107,7 +109,7 @@ var checkSamples = map[string]checkSample{
 	"a 0 does not mean unlimited":                      {says: "has a limit of 0", live: "limits.user.limit = 0"},
 	"a plan has no limit and refuses all its requests": {says: "plans.gold.limit: is missing", file: "plans.gold.window = '1m'"},
 	"a value never matches":                            {says: "is not a registered HTTP method", live: strings.Replace(sampleRoute, "'*'", "'DELTE'", 1)},
-	"a limit has no effect":                            {says: "which is never reached", live: strings.Replace(samplePolicy, "5", "500", 1) + "by = ['key']"},
+	"a limit has no effect":                            {says: "the basic limit still applies", live: sampleRoute + "basic_limit = false"},
 	"callers may share a counter":                      {says: "must forward that header", live: sampleRoute + samplePolicy + "by = ['header:X-Tenant']"},
 	"an empty list of credentials reads the default places": {
 		says: "has credentials = [], but reads", live: sampleRoute + "credentials = []",
@@ -116,20 +118,9 @@ var checkSamples = map[string]checkSample{
 	"shared policies count exempt networks": {
 		says: "these policies: p.", live: "limits.exempt_networks = ['192.0.2.1']\n" + sampleRoute + samplePolicy + "by = ['route']",
 	},
-	"an anonymous route has the default limit": {
-		says: "may send only 10 a minute", before: []string{}, live: strings.Replace(sampleRoute, "['*']", "['*'], anonymous = true", 1),
-	},
 	"a new route takes paths from another": {
-		says: "has no rule for POST", before: []string{sampleRoute},
-		live: sampleRoute + "[[routes]]\npath = '/app/page'\nparent = 'app'\nrules = [{ methods = ['GET'] }]",
-	},
-	"a route gives its paths to another": {
-		says: "no longer has that path", before: []string{sampleRoute + "[[routes]]\nname = 'page'\npath = '/app/page'\nparent = 'app'"},
-		live: sampleRoute + "[[routes]]\nname = 'page'\npath = '/app/other'\nparent = 'app'",
-	},
-	"a site's own tokens are refused": {
-		says: "gets a 401 from Sluice", before: []string{sampleRoute},
-		live: sampleRoute + "[[routes]]\nname = 'site'\npath = '/'\nrules = [{ methods = ['*'], anonymous = true }]",
+		says: "these settings of app: websocket = true", before: []string{sampleRoute + "websocket = true\n"},
+		live: sampleRoute + "websocket = true\n" + strings.NewReplacer("'app'", "'page'", "/app", "/app/page").Replace(sampleRoute),
 	},
 	"test keys pass other routes": {
 		says: "Test keys still pass the route app", before: []string{sampleRoute},

@@ -15,6 +15,7 @@ import (
 
 	"sluice/authapi/web"
 	"sluice/cmd/sluice/internal/adminclient"
+	"sluice/cmd/sluice/internal/preview"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
 )
@@ -23,6 +24,7 @@ import (
 type SettingsCommand struct {
 	Show     settingsShowCommand     `cmd:"" help:"Print the live settings in force, ready to edit and apply."`
 	Diff     settingsDiffCommand     `cmd:"" help:"Check a file and say what applying it would change."`
+	Effects  settingsEffectsCommand  `cmd:"" help:"Print who gets in at each route, which limits count them, and what they pay."`
 	Apply    settingsApplyCommand    `cmd:"" help:"Replace all live settings with a file: limits, plans, policies, routes, scopes, issuers, redirect targets."`
 	History  settingsHistoryCommand  `cmd:"" help:"List the versions that are kept."`
 	Rollback settingsRollbackCommand `cmd:"" help:"Restore the settings of an earlier version, as a new version."`
@@ -99,30 +101,12 @@ func (c *settingsDiffCommand) Run(ctx context.Context, env shell.Env) error {
 	}
 	req := adminclient.NewRequest(adminapi.CheckSettings, adminapi.SettingsCheck{Text: &text, Source: source}, adminclient.DefaultTimeout)
 	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, plan adminapi.SettingsPlan) error {
-		writePlan(w, &plan)
+		preview.Write(w, env, &plan)
 		if plan.NeedsPrune {
 			shell.Warn(env, "applying this needs --prune, or a yes at the terminal")
 		}
 		return nil
 	})
-}
-
-// writePlan shows a plan, but for what is the same.
-func writePlan(w io.Writer, p *adminapi.SettingsPlan) {
-	switch {
-	case p.Same:
-		fmt.Fprintf(w, "version %d is the same\n", p.Version)
-	case len(p.Changes) == 0:
-		fmt.Fprintf(w, "the values are the same as in version %d\n", p.Version)
-	default:
-		fmt.Fprintf(w, "against version %d:\n", p.Version)
-	}
-	for _, change := range p.Changes {
-		fmt.Fprintln(w, change.Text())
-	}
-	for _, note := range p.Notes {
-		fmt.Fprintf(w, "! %s\n", note)
-	}
 }
 
 // needAnswer refuses early if nobody could be asked. The settings never change without a yes.
@@ -190,10 +174,10 @@ func change(ctx context.Context, env shell.Env, flags *adminclient.Flags, check 
 	if flags.Output == "json" {
 		shown = env.Stderr
 	}
-	writePlan(shown, &plan)
+	preview.Write(shell.Escaping(shown), env, &plan)
 	out := adminapi.SettingsApplied{SettingsPlan: plan}
 	if plan.NeedsPrune {
-		question = "Remove what the last line names, and apply this"
+		question = "Remove what the last warning names, and apply this"
 	}
 	if !plan.Same {
 		if err := client.Confirm(ctx, fmt.Sprintf("%s as version %d?", question, plan.Version+1)); err != nil {
@@ -213,7 +197,7 @@ func change(ctx context.Context, env shell.Env, flags *adminclient.Flags, check 
 	}
 	return flags.Print(env, out, func(w io.Writer) error {
 		for _, note := range out.Notes {
-			if !slices.Contains(plan.Notes, note) { // the others were shown
+			if !slices.Contains(plan.Notes, note) && !preview.IsRow(&out.SettingsPlan, note) { // the others were shown
 				fmt.Fprintf(w, "! %s\n", note)
 			}
 		}

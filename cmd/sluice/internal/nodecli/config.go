@@ -56,6 +56,7 @@ func (c *configCheckCommand) Run(ctx context.Context, env shell.Env) error {
 		}
 		r.previewSelfService(ctx, env, path)
 	}
+	r.showEffects(ctx, env)
 	return nil
 }
 

@@ -38,6 +38,7 @@ func (r *review) previewEdition(w io.Writer, env shell.Env, path string) error {
 		}
 		plain = live.Config
 	}
+	r.plain = &plain
 	changes := config.EditionChanges(&plain, &r.live.Config)
 	if len(changes) == 0 {
 		fmt.Fprintf(w, "edition %d changes no value of this node\n", r.own.Edition)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/internal/adminclient"
+	"sluice/cmd/sluice/internal/preview"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
 	"sluice/node/config"
@@ -30,6 +31,8 @@ type review struct {
 	history  datadir.History
 	settings adminapi.Settings // the newest version; the zero value if there is none, or it is not known
 	live     config.LiveSettings
+	reported *adminapi.Settings // nil unless the node has responded
+	plain    *config.Config     // live without the edition; nil unless the edition is previewed
 	found    []config.Finding
 	remarks  []string // about paths, and about settings that are not known
 }
@@ -37,7 +40,11 @@ type review struct {
 // reviewConfig returns an error if a node with the configuration at path could not run the newest live settings.
 func reviewConfig(ctx context.Context, env shell.Env, path string, cfg *config.Config) (*review, error) {
 	r := &review{own: cfg, history: datadir.ReadHistory(cfg.DataDir), live: config.LiveSettings{Config: *cfg}}
-	switch newest, err := fetchSettings(ctx, env, path, cfg); {
+	newest, err := fetchSettings(ctx, env, path, cfg)
+	if err == nil {
+		r.reported = &newest
+	}
+	switch {
 	case err != nil:
 		r.remarks = []string{fmt.Sprintf("the file was not compared with the live settings: %v", err)}
 	case newest.Version > 0:
@@ -83,6 +90,25 @@ func (r *review) notes() (notes []string) {
 		notes = append(notes, note)
 	}
 	return append(notes, r.remarks...)
+}
+
+// showEffects prints what a start with the file would change for callers. If that is not known, it prints the beginning of the whole table.
+func (r *review) showEffects(ctx context.Context, env shell.Env) {
+	before, w := r.plain, shell.Escaping(env.Stdout)
+	if r.reported != nil && r.reported.InForce != "" {
+		if running, err := config.Running(*r.own, r.history.LastRun.Edition, *r.reported); err == nil {
+			before = &running.Config
+		}
+	}
+	if before == nil && len(r.live.Config.Routes) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, config.EffectsTimeout)
+	defer cancel()
+	rows, err := config.Effects(ctx, before, &r.live.Config)
+	if len(rows) > 0 || err != nil {
+		preview.WriteEffects(w, env, rows, err != nil)
+	}
 }
 
 // fetchSettings asks the node of this configuration for the newest settings.

@@ -1,0 +1,163 @@
+package cli_test
+
+import (
+	"encoding/json"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"sluice/authapi/effects"
+	"sluice/cmd/sluice/internal/cli"
+	"sluice/cmd/sluice/internal/clitest"
+	"sluice/node/adminapi"
+	"sluice/node/nodetest"
+)
+
+const exportRoute = "\n[[routes]]\nname = 'export'\npath = '/export'\nparent = 'app'\n"
+
+func (n *fileNode) plan(text string) (plan adminapi.SettingsPlan) {
+	n.t.Helper()
+	if err := json.Unmarshal([]byte(n.must("settings", "diff", n.write("settings.toml", text), "--output", "json")), &plan); err != nil {
+		n.t.Fatal(err)
+	}
+	return plan
+}
+
+func TestPreview_OfAnOrdinaryAdditionIsShort(t *testing.T) {
+	t.Parallel()
+	for name, flags := range map[string][]string{"with the edition": {"--edition", "2027"}, "without it": nil} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			n := initNode(t, flags...)
+			shown := n.must("settings", "show")
+			for added, last := range map[string]string{
+				exportRoute + "timeout = '20s'":                                       `changes /export, all methods: the route is now "export"`,
+				exportRoute + "rules = [{ methods = ['*'], scopes = ['data:read'] }]": "still   /export, all methods: ",
+				exportRoute + "rules = [{ methods = ['GET'], anonymous = true }]":     "still   GET /export: ",
+				"\n" + samplePolicy + "by = ['key']":                                  `still   all routes: signed-in users are NOT counted by "p"`,
+			} {
+				output := n.must("settings", "diff", n.write("settings.toml", shown+added))
+				lines := strings.Split(strings.TrimSpace(output), "\n")
+				t.Logf("%d lines:\n%s", len(lines), output)
+				if len(lines) > 15 || !slices.ContainsFunc(lines[len(lines)-2:], func(line string) bool { return strings.HasPrefix(line, last) }) {
+					t.Errorf("want at most 15 lines, which end with %q", last)
+				}
+			}
+			changes := n.plan(shown + exportRoute).Changes
+			if !slices.ContainsFunc(changes, func(c adminapi.SettingChange) bool { return c.Key == "routes.export.upstream" && c.Default }) {
+				t.Errorf("the JSON lacks the inherited upstream: %+v", changes)
+			}
+		})
+	}
+}
+
+func TestPreview_CountsTheFindingsThatAlreadyHold(t *testing.T) {
+	t.Parallel()
+	n := newFileNode(t, "").start()
+	const first, second = "routes[0] (/app)", "(/admin)"
+	admin := strings.ReplaceAll(sampleRoute, "app", "admin")
+	wantText(t, "the first apply", n.apply(sampleRoute), "! auth.registration", first)
+
+	// The new route comes first, so the text of the old finding changes.
+	output := n.must("settings", "diff", n.write("settings.toml", admin+sampleRoute))
+	wantText(t, "the second route", output, "1 earlier warning still holds: see `sluice config check`", second)
+	if strings.Contains(output, "(/app)") {
+		t.Errorf("the preview repeats the first finding:\n%s", output)
+	}
+	plan := n.plan(admin + sampleRoute)
+	if len(plan.Standing) != 1 || !strings.Contains(plan.Standing[0], "(/app)") || !slices.Contains(plan.Notes, plan.Standing[0]) {
+		t.Errorf("got the notes %q and standing %q, want the first finding in both", plan.Notes, plan.Standing)
+	}
+	if opens := plan.Effects[0]; opens.Kind != effects.Opens || !slices.Contains(plan.Notes, opens.Text) {
+		t.Errorf("the notes %q lack the row %q", plan.Notes, opens.Text)
+	}
+	output, _ = n.check()
+	wantText(t, "config check", output, first)
+
+	// These findings have no subject.
+	method := func(name string) string { return strings.Replace(sampleRoute, "'*'", name, 1) }
+	n.apply(method("'DELTE'"))
+	wantText(t, "a second finding of a check", n.must("settings", "diff", n.write("settings.toml", method("'DELTE', 'PSOT'"))), `"PSOT" is not a registered`)
+}
+
+func TestConsoleWarning_ComesOnce(t *testing.T) {
+	t.Parallel()
+	const says = "(/console) is off"
+	n := newFileNode(t, "").start()
+	public := strings.Replace(sampleRoute, "['*']", "['*'], anonymous = true", 1)
+	wantText(t, "the change that causes it", n.apply(public), says)
+	nodetest.WaitFor(t, "the warning in the log", func() error {
+		if !strings.Contains(n.cluster.Log(), says) {
+			return errors.New("it is missing")
+		}
+		return nil
+	})
+	later := n.logged(func() {
+		if output := n.apply(public + "[limits.user]\nlimit = 7"); strings.Contains(output, says) {
+			t.Errorf("the next change warns again:\n%s", output)
+		}
+		n.start()
+	})
+	if strings.Contains(later, says) {
+		t.Errorf("the log warns again:\n%s", later)
+	}
+	output, _ := n.check()
+	wantText(t, "config check", output, says)
+}
+
+func TestSettingsEffects_IsTheSameWithAndWithoutANode(t *testing.T) {
+	t.Parallel()
+	n := newFileNode(t, "edition = 2027\n").start()
+	guarded := sampleRoute + "[[routes]]\nname = 'admin'\npath = '/app/admin'\nparent = 'app'\nrules = [{ methods = ['*'], scopes = ['admin:write'] }]\n"
+	file := n.write("guarded.toml", guarded)
+	proposed := n.must("settings", "effects", file)
+	wantText(t, "the table", proposed, "admits  /app, all methods: everybody with a credential gets in\n", `with the scope "admin:write" get in`)
+	n.apply(guarded)
+	if diff := cmp.Diff(proposed, n.must("settings", "effects")); diff != "" {
+		t.Errorf("(-proposed +in force):\n%s", diff)
+	}
+
+	// A repository has neither the secrets nor the files that its configuration names.
+	repository := n.write("repository.toml", "edition = 2027\ndata_dir = '/missing'\nsecrets = { key_file = 'missing', cluster_file = 'missing' }\n")
+	withFile := n.write("tls.toml", strings.Replace(guarded, "upstream = 'http:", "upstream_ca_file = 'missing'\nupstream = 'https:", 1))
+	stdout, stderr, code := clitest.Run(t, nil, "settings", "effects", withFile, "--config", repository)
+	if diff := cmp.Diff(proposed, stdout); diff != "" || code != cli.ExitDone {
+		t.Errorf("code %d, %s (-node +offline):\n%s", code, stderr, diff)
+	}
+	_, stderr, code = clitest.Run(t, nil, "settings", "effects", n.write("bad.toml", "limits.user.limit = 'x'"), "--config", repository)
+	if code != cli.ExitUsage || !strings.Contains(stderr, "limits.user.limit") {
+		t.Errorf("a mistake in the file: code %d, %s", code, stderr)
+	}
+}
+
+func TestSettingsEffects_FailsUnlessTheTableIsComplete(t *testing.T) {
+	t.Parallel()
+	for response, want := range map[string]string{
+		`{"version": 1}`: "earlier release",
+		`{"version": 1, "effects": [], "effects_partial": true}`: "not complete",
+	} {
+		address := clitest.Listener(t, func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte(response)) })
+		if _, stderr, code := clitest.Run(t, nil, "settings", "effects", "--admin", address); code != cli.ExitFailed || !strings.Contains(stderr, want) {
+			t.Errorf("%s: got code %d and %q, want %q", response, code, stderr, want)
+		}
+	}
+}
+
+func TestConfigCheck_ShowsEffects(t *testing.T) {
+	t.Parallel()
+	n := newFileNode(t, sampleRoute)
+	output, _ := n.check()
+	wantText(t, "without a node", output, "admits  /app, all methods: everybody with a credential (so anybody who registers) gets in")
+	if output, _ := n.start().check(); strings.Contains(output, "/app, all methods") {
+		t.Errorf("the running file has effects:\n%s", output)
+	}
+	output, _ = n.check("SLUICE_EDITION=2027")
+	wantText(t, "the edition's preview", output, "as the owner (was: no owner)")
+	n.write("node.toml", strings.Replace(sampleRoute, "['*']", "['*'], anonymous = true", 1))
+	output, _ = n.check()
+	wantText(t, "an edit", output, "opens   /app, all methods: visitors now get in (was: 401)")
+}
