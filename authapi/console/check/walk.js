@@ -330,12 +330,16 @@ const steps = {
     await operator.send('Check');
     await operator.see('No value changes');
     await operator.inspect('settings-in-force');
+    await operator.send('Show all effects');
+    await operator.row('Effects', 'admits', 'visitors get 1,000 a minute').waitFor();
+    await operator.inspect('settings-effects');
     await edit(-20);
     await operator.send('Check');
     await operator.see('Line 2');
     await edit(20);
     await operator.send('Check');
     await operator.row('Changes', 'limits.anonymous.limit', '1000', '20').waitFor();
+    await operator.row('Effects', 'closes', 'visitors now get 20 a minute').waitFor();
     await operator.inspect('settings');
     await operator.change('Apply');
     await inForce('20');

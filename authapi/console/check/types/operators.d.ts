@@ -122,7 +122,17 @@ type User = Schemas['User'] & {
 type OneTimePassword = { username: string; password: string; expires_at?: string; links?: string[]; stays?: Schemas['StandingAccess'] };
 type SettingsVersion = { version: number; applied_at: string | null; bytes: number; restores: number | null; address: string };
 type Settings = SettingsVersion & { text: string; in_force?: string; problem?: string };
-type SettingsPlan = { version: number; same: boolean; changes: { key: string; from: string | null; to: string | null }[]; notes: string[]; removed?: string[]; needs_prune?: boolean };
+type SettingsPlan = {
+  version: number;
+  same: boolean;
+  changes: { key: string; from: string | null; to: string | null; default?: boolean }[];
+  notes: string[];
+  standing?: string[];
+  effects?: { kind: string; text: string }[];
+  effects_partial?: boolean;
+  removed?: string[];
+  needs_prune?: boolean;
+};
 
 interface OtherCalls {
   'GET /console/session': Session;

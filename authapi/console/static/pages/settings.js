@@ -12,20 +12,39 @@ import { mayOperate } from '../viewer.js';
 const draft = shared(/** @type {{text: string, from: number} | null} */ (null));
 addEventListener('beforeunload', (event) => draft.get() && event.preventDefault());
 
+/** @type {Record<string, Tone | undefined>} */
+const tones = { opens: 'bad', closes: 'warn' };
+
+/** @param {SettingsPlan} plan @param {string} ifNone */
+function effectsOf({ effects, effects_partial: partial }, ifNone) {
+  if (!effects) return note('The effects are not known, because this node runs an earlier release.', 'warn');
+  return [
+    effects.length > 0 && table('Effects', effects, [['Effect', 1, (e) => tag(e.kind, tones[e.kind])], ['Who passes, which limits count them, and what they pay', 5, (e) => e.text, 'wide']]),
+    partial ? note(prose('Not all effects could be computed in time. `sluice settings effects FILE --config NODE.toml` has no time limit.'), 'bad') : !effects.length && note(ifNone),
+  ];
+}
+
 /** @param {SettingsPlan} plan */
-const difference = ({ changes, notes }) => [
-  changes.length ? table('Changes', changes, [
-    ['Setting', 5, (c) => code(c.key)],
-    ['Now', 3, (c) => c.from !== null && html`<del class="bad">${code(c.from)}</del>`],
-    ['Afterwards', 3, (c) => c.to !== null && html`<ins class="good">${code(c.to)}</ins>`],
-  ]) : note('The settings are valid. No value changes.', 'good'),
-  notes.map((text) => note(prose(sentence(text)), 'warn')),
-];
+function difference(plan) {
+  const { changes, standing = [], effects = [] } = plan;
+  const notes = plan.notes.filter((text) => !effects.some((e) => e.text === text));
+  for (const text of standing) notes.splice(notes.indexOf(text), 1); // a second note with this text is new
+  return [
+    changes.length ? table('Changes', changes.filter((c) => !c.default), [
+      ['Setting', 5, (c) => code(c.key)],
+      ['Now', 3, (c) => c.from !== null && html`<del class="bad">${code(c.from)}</del>`],
+      ['Afterwards', 3, (c) => c.to !== null && html`<ins class="good">${code(c.to)}</ins>`],
+    ]) : note('The settings are valid. No value changes.', 'good'),
+    standing.length > 0 && note(prose(`Earlier warnings that still hold: ${standing.length}. See \`sluice config check\`.`)),
+    notes.map((text) => note(prose(sentence(text)), 'warn')),
+    changes.length > 0 && effectsOf(plan, 'No effects: at your routes, the same callers get in, with the same limits and prices.'),
+  ];
+}
 
 /** @param {SettingsPlan} plan */
 const inForce = ({ version }) => `Version ${version} is in force.`;
 
-/** @param {{text: string} | {version: number}} body */
+/** @param {{text: string, all?: boolean} | {version: number}} body */
 const check = (body) => admin('POST /v1/settings/check', { body }).send();
 
 /** @param {number} version */
@@ -42,7 +61,7 @@ async function rollBack(version) {
 export const settings = component(() => {
   const state = useData(() => Promise.all([admin('GET /v1/settings').send(), admin('GET /v1/settings/versions').send()]), '', 5 * live);
   const edited = draft.use();
-  const [checked, setChecked] = useState(/** @type {{text: string, plan: SettingsPlan} | null} */ (null));
+  const [checked, setChecked] = useState(/** @type {{text: string, plan: SettingsPlan, all?: boolean} | null} */ (null));
   const { error, run } = useAction();
   return [heading('Settings'), loaded(state, ([now, { data: versions }]) => {
     const current = now.in_force ?? now.text; // a balancer may reach a node of an earlier release
@@ -62,6 +81,7 @@ export const settings = component(() => {
       });
     }
     const plan = checked?.text === text && checked.plan.version === now.version && checked.plan;
+    const whole = plan && checked.all;
     return html`<div class="columns">
       <div class="stack">${card(`Version ${from}${edited ? ', edited' : ''}`, [
         field({
@@ -71,6 +91,7 @@ export const settings = component(() => {
         }),
         row(
           button('Check', () => run(async () => setChecked({ text, plan: await check({ text }) }))),
+          button('Show all effects', () => run(async () => setChecked({ text, plan: await check({ text, all: true }), all: true }))),
           mayOperate() && button('Apply', () => run(apply), { look: 'primary' }),
           button('Save as settings.toml', () => download('settings.toml', [text])),
           edited && button('Discard', () => run(async () => draft.set(null))),
@@ -79,8 +100,8 @@ export const settings = component(() => {
         now.problem && note(sentence(now.problem), 'bad'),
       ])}</div>
       <div class="stack">
-        ${card('Changes', html`<div class="stack" aria-live="polite">
-          ${failure(error) || (plan ? difference(plan) : empty('Not checked yet', 'Edit the text, and choose “Check” to see what would change.'))}
+        ${card(whole ? 'All effects' : 'Changes', html`<div class="stack" aria-live="polite">
+          ${failure(error) || (whole && effectsOf(plan, 'Nobody gets in.')) || (plan ? difference(plan) : empty('Not checked yet', 'Edit the text, and choose “Check” to see what would change.'))}
         </div>`)}
         ${card('History', table('Versions', [...versions.filter((v) => v.version), { version: 0, applied_at: null, bytes: 0, restores: null, address: '' }], [
           ['Version', 2, (v) => [v.version, v.restores !== null && small(`restores ${v.restores}`)]],
