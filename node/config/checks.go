@@ -39,7 +39,7 @@ type check struct {
 var checks = []check{
 	{"a section of the node's configuration is replaced", ofChange((*Inputs).replacedFindings)},
 	{"counters change", compared((*Config).bucketFindings)},
-	{"live settings lack fields of the node's configuration", ofChange((*Inputs).lostFieldFindings)},
+	{"live settings lack fields of the node's configuration", (*Inputs).lostFieldFindings},
 	{"a path in the live settings depends on the working directory", (*Inputs).pathFindings},
 	{"resources change", compared((*Config).resourceFindings)},
 	{"live settings override sections of this node's configuration", (*Inputs).editedInVainFindings},

@@ -56,12 +56,20 @@ func (c *Config) writtenDigest(section string, except []string) string {
 // Likewise, it names each issuer that loses its routes.
 func (in *Inputs) lostFieldFindings() (found []Finding) {
 	c, live := in.Own, in.Live
+	if c == nil {
+		return nil
+	}
+	add := func(setting, cause, cure string) {
+		f := finding.New(setting, cause, cure)
+		f.Once, f.Subject = true, cause // the loss may be intended
+		found = append(found, f)
+	}
 	for _, e := range c.Auth.Issuers {
 		unbound := func(next issuers.Entry) bool { return next.Issuer == e.Issuer && next.Routes == nil }
 		if e.Routes != nil && slices.ContainsFunc(live.Config.Auth.Issuers, unbound) {
-			found = append(found, finding.New("auth.issuers",
+			add("auth.issuers",
 				fmt.Sprintf("The issuer %s loses the routes that only the node's configuration sets, so its tokens are valid everywhere.", e.Issuer),
-				fmt.Sprintf("Copy routes = %s into these settings.", tomlfile.Text(e.Routes))))
+				fmt.Sprintf("Copy routes = %s into the live settings.", tomlfile.Text(e.Routes)))
 		}
 	}
 	place, set := c.origins.Exactly("routes")
@@ -72,9 +80,9 @@ func (in *Inputs) lostFieldFindings() (found []Finding) {
 	next := routes.Written{Routes: live.Config.Routes, Origins: live.Config.origins}
 	for i, r := range c.Routes {
 		if lost := own.LostFields(i, next); len(lost) > 0 {
-			found = append(found, finding.New("routes",
+			add("routes",
 				fmt.Sprintf("The route %s loses what only %s sets: %s.", cmp.Or(r.Name, r.Path), place.Source, strings.Join(lost, ", ")),
-				"Copy what you need into these settings."))
+				"Copy what you need into the live settings.")
 		}
 	}
 	return found

@@ -84,6 +84,23 @@ func TestPreview_CountsTheFindingsThatAlreadyHold(t *testing.T) {
 	wantText(t, "a second finding of a check", n.must("settings", "diff", n.write("settings.toml", method("'DELTE', 'PSOT'"))), `"PSOT" is not a registered`)
 }
 
+func TestPreview_RepeatsNoWarning(t *testing.T) {
+	t.Parallel()
+	for title, sample := range checkSamples {
+		if sample.live == "" || len(sample.before) > 1 { // the last kind is about a copy, and not about settings
+			continue
+		}
+		t.Run(title, func(t *testing.T) {
+			t.Parallel()
+			n := newFileNode(t, sample.file, sample.variables...)
+			n.start().apply(sample.live)
+			if output := n.must("settings", "diff", n.write("next.toml", "limits.api_key.limit = 77\n"+sample.live)); strings.Contains(output, sample.says) {
+				t.Errorf("the next preview warns again:\n%s", output)
+			}
+		})
+	}
+}
+
 func TestConsoleWarning_ComesOnce(t *testing.T) {
 	t.Parallel()
 	const says = "(/console) is off"
