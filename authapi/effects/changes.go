@@ -25,7 +25,7 @@ type subject int
 const (
 	admission subject = iota // all callers
 	refusal                  // those who are admitted in some version
-	status                   // all but those who get the same refusal as before
+	status                   // all callers, but the row is only about refused ones
 	terms                    // those who are admitted in some version, whatever their scopes and claims
 	leftOut                  // those who are admitted now, likewise
 )
@@ -34,8 +34,6 @@ func (s subject) concerns(p *pair) bool {
 	switch was, is := p.before.admitted(), p.after.admitted(); s {
 	case refusal, terms:
 		return was || is
-	case status:
-		return was || is || p.before.refusal.Status != p.after.refusal.Status
 	case leftOut:
 		return is
 	}
@@ -95,8 +93,8 @@ func (c *comparison) changeOf(s *sampled, p *pair) (found change, ok bool) {
 		return change{Closes, refusal, fmt.Sprintf("now get{s} %d (was: admitted)%s%s", is.refusal.Status, reasonText(is), moved)}, true
 	case !is.admitted():
 		// An invalid token, or a path that leads nowhere, stays what it was.
-		matters := status.concerns(p) && p.caller.kind != otherService && (was.route != nil || is.route != nil)
-		return change{Changes, status, fmt.Sprintf("{are} refused with %d (was: %d)%s", is.refusal.Status, was.refusal.Status, reasonText(is))}, matters
+		matters := was.refusal.Status != is.refusal.Status && p.caller.kind != otherService && (was.route != nil || is.route != nil)
+		return change{Changes, status, fmt.Sprintf("stay{s} refused, now with %d (was: %d)%s", is.refusal.Status, was.refusal.Status, reasonText(is))}, matters
 	}
 	d := c.difference(was, is)
 	if d.parts == nil {
@@ -194,7 +192,7 @@ func (d *difference) addLimitChange(old, now *policy.Spending, is *cell) {
 	case !now.Basic:
 		d.add(looser, tighter, fmt.Sprintf("get{s} %s under %q (was: %s)%s", text, now.Policy, was, hiddenText(is, now)))
 	case now.By[0] == policy.ByAddress:
-		d.add(looser, tighter, fmt.Sprintf("get{s} %s (was: %s)", text, was))
+		d.add(looser, tighter, fmt.Sprintf("get{s} %s (was: %s)", text, strings.TrimSuffix(was, sharedByRoutes)))
 	case now.Rule.IsQuota(true):
 		d.add(looser, tighter, fmt.Sprintf("get{s} a basic limit of %s (was: %s), so a customer with two keys gets %s; a policy by owner would count them together",
 			text, ruleText(old.Rule), number(2*now.Rule.Limit)))
@@ -275,7 +273,7 @@ func (c *comparison) stillOf(s *sampled, p *pair, added []policy.Spending, spare
 		for _, other := range s.pairs {
 			i := slices.IndexFunc(other.after.limits, func(l policy.Spending) bool { return l.Sold })
 			if i >= 0 && other.caller.class == p.caller.class {
-				return append(list, change{Still, leftOut, fmt.Sprintf("pay{s} NOTHING, while others spend %q", other.after.limits[i].Policy)})
+				return append(list, change{Opens, leftOut, fmt.Sprintf("pay{s} NOTHING, while others spend %q", other.after.limits[i].Policy)})
 			}
 		}
 	}

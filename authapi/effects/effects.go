@@ -116,9 +116,14 @@ func (e *Effect) Warns() bool {
 	return e.Kind == Opens || refuses
 }
 
-// Abridged returns every row that opens something, and at most 20 others.
+// Abridged returns every row that opens something, and at most 20 others. Beside other rows, it leaves out those about requests that
+// stay refused.
 func Abridged(rows []Effect) []Effect {
 	const most = 20
+	staysRefused := func(e Effect) bool { return e.Kind == Changes && e.After != nil && !e.After.Admitted }
+	if others := slices.DeleteFunc(slices.Clone(rows), staysRefused); len(others) > 0 {
+		rows = others
+	}
 	opens := slices.IndexFunc(rows, func(e Effect) bool { return e.Kind != Opens })
 	if opens < 0 {
 		return rows

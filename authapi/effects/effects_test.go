@@ -336,7 +336,7 @@ func TestCompare_CallersThatDoNotPay(t *testing.T) {
 	run(t, map[string]change{
 		"test keys":  {before: sold, after: sold + "environments = ['live']", want: []string{"opens…test keys now pay NOTHING"}},
 		"methods":    {before: sold, after: sold + "methods = ['POST']", want: []string{"opens every path, all methods but POST: …pay NOTHING"}},
-		"a new plan": {before: plans + volume, after: "plans.trial.limit = 100\n" + plans + volume, want: []string{`still…the new plan "trial" pay NOTHING`}},
+		"a new plan": {before: plans + volume, after: "plans.trial.limit = 100\n" + plans + volume, want: []string{`opens…the new plan "trial") pay NOTHING`}},
 		"an issuer": {
 			before: plans + volume, after: plans + volume + ci, want: []string{"opens…tokens of https://ci.example now get in…spend NO quota or balance"},
 		},

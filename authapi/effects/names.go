@@ -178,6 +178,9 @@ func (c *comparison) name(r *row) (n naming) {
 		}
 		// "Ordinary accounts and customers' keys" would read as two kinds of keys.
 		slices.SortStableFunc(parts, func(a, b string) int { return strings.Count(b, "keys") - strings.Count(a, "keys") })
+		if len(parts) > 1 && cond.text != "" {
+			cond.text = " (each" + cond.text + ")"
+		}
 		names, n.parts = append(names, list(parts, "and")+cond.text), n.parts+len(parts)
 	}
 	n.text = c.withStrangers(r, strings.Join(names, ", and "))

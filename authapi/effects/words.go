@@ -88,12 +88,14 @@ func algorithmText(r limiter.Rule) string {
 // eachCaller ends the text of a basic limit. Keys and users have the same, so that they can share a row.
 const eachCaller = " for each key or user"
 
+const sharedByRoutes = " (shared by all routes without an anonymous_limit)"
+
 // limitText returns a text such as "100 a minute for each key".
 func limitText(s *policy.Spending) string {
 	text := ruleText(s.Rule)
 	switch {
 	case s.Stored == "anonymous" && !s.OfRoute:
-		return text + " for each address (shared by all routes without an anonymous_limit)"
+		return text + " for each address" + sharedByRoutes
 	case s.Basic && s.By[0] != policy.ByAddress:
 		return text + eachCaller
 	case slices.Equal(s.By, []policy.Dimension{policy.ByRoute}):
@@ -213,7 +215,7 @@ func reasonText(c *cell) string {
 	case p.Code == "insufficient_balance":
 		return fmt.Sprintf(", because they cannot have a balance of %q (a rule with cost = 0 is free)", p.Policy)
 	case p.Status == http.StatusTooManyRequests:
-		return ", because a single request costs more than a limit allows"
+		return ", because a limit allows less than one request"
 	case p.Code == "insufficient_scope" && strings.Contains(string(p.Setting()), "scopes.self_service"):
 		return ", because scopes.self_service lacks the scope"
 	case c.route == nil && (p.Status == http.StatusNotFound || p.Code == "no_route"):

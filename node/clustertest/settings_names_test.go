@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/authapi/effects"
 	"sluice/authapi/explain"
 	"sluice/limiter/longtest"
 	"sluice/node"
@@ -117,6 +118,13 @@ func (s *seller) shows(path string, texts ...string) {
 	})
 }
 
+// warnings returns the notes of a plan that are not rows of its effects.
+func warnings(plan *node.SettingsApplied) []string {
+	return slices.DeleteFunc(slices.Clone(plan.Notes), func(note string) bool {
+		return slices.ContainsFunc(plan.Effects, func(e effects.Effect) bool { return e.Text == note })
+	})
+}
+
 func wantNotes(t *testing.T, got []string, want ...string) {
 	t.Helper()
 	if !slices.EqualFunc(got, want, strings.Contains) {
@@ -180,6 +188,13 @@ func TestSettings_SayWhoLosesWhat(t *testing.T) {
 	issuer := func(more string) []string {
 		return []string{"plans.basic =", `auth.issuers = [{ issuer = "https://a.example/", audience = "api"` + more + " }]\nplans.basic ="}
 	}
+	check := func(replace []string) *node.SettingsApplied {
+		var plan node.SettingsApplied
+		text := strings.NewReplacer(replace...).Replace(s.text)
+		nodetest.Exchange(t, "POST", s.url("/settings/check"), "", node.SettingsCheck{Text: &text}, &plan, 200)
+		return &plan
+	}
+	const free = "and spend 7 of the basic limit for a request, and spend NO quota or balance"
 	for _, test := range []struct{ replace, want []string }{
 		{[]string{"limit = 20,", "limit = 25,"}, nil},
 		{[]string{"pro", "top"}, []string{
@@ -194,16 +209,20 @@ func TestSettings_SayWhoLosesWhat(t *testing.T) {
 			"no longer spend", "refuses a customer's requests", "credits is removed: 1 balance loses its policy", "removes the policy credits",
 		}},
 		{[]string{`"balance"`, `"balance", low_at = 9`}, []string{"1 balance keeps its threshold, or has none. For each one that"}},
-		{[]string{`"balance"`, `"balance", environments = ["live"]`}, []string{"Test keys can use the route chat for free."}},
-		{[]string{`"balance"`, `"balance", methods = ["POST"]`}, []string{"1 owner is now served uncounted", "Callers can use the route chat for free."}},
-		{[]string{"plans.basic =", "plans.trial.limit = 50\nplans.basic ="}, []string{"Callers can use the route data for free if they have the plan trial."}},
-		{issuer(""), []string{"Tokens of issuers without claims.owner can use the route data for free."}},
-		{issuer(`, claims.owner = "org", seller = "` + s.org + `"`), []string{"Callers can use the route data for free if they have no plan."}},
+		{[]string{`"balance"`, `"balance", methods = ["POST"]`}, []string{"1 owner is now served uncounted"}},
 	} {
-		var plan node.SettingsApplied
-		text := strings.NewReplacer(test.replace...).Replace(s.text)
-		nodetest.Exchange(t, "POST", s.url("/settings/check"), "", node.SettingsCheck{Text: &text}, &plan, 200)
-		wantNotes(t, plan.Notes, test.want...)
+		wantNotes(t, warnings(check(test.replace)), test.want...)
+	}
+	for want, replace := range map[string][]string{
+		"GET /chat: customers' test keys now pay NOTHING":                                       {`"balance"`, `"balance", environments = ["live"]`},
+		"GET /chat: customers' keys now pay NOTHING":                                            {`"balance"`, `"balance", methods = ["POST"]`},
+		`GET /data: customers' keys with the new plan "trial" pay NOTHING`:                      {"plans.basic =", "plans.trial.limit = 50\nplans.basic ="},
+		"GET /data: tokens of https://a.example/ now get in (was: 401), " + free:                issuer(""),
+		"GET /data: tokens of https://a.example/ without a plan now get in (was: 401), " + free: issuer(`, claims.owner = "org", seller = "` + s.org + `"`),
+	} {
+		if notes := strings.Join(check(replace).Notes, "\n"); !strings.Contains(notes, want) {
+			t.Errorf("got the notes\n%s\nwant %s", notes, want)
+		}
 	}
 	s.apply("pro", "top")
 	s.shows("/cluster", "plans.pro is removed: 1 owner", "1 owner is now refused at the route chat")

@@ -50,8 +50,8 @@ func TestSettings_RefusalsAndNotes(t *testing.T) {
 		if test.removes != "" {
 			want = append(want, "This removes "+test.removes+".")
 		}
-		wantNotes(t, checked.Notes, want...)
-		wantNotes(t, applied.Notes, want...)
+		wantNotes(t, warnings(&checked), want...)
+		wantNotes(t, warnings(&applied), want...)
 	}
 	if p := nodetest.AdminCall(t, m, "/v1/settings/rollback", node.SettingsRollback{Version: new(uint64), ExpectedVersion: &version}, new(any)); p.Code != "" {
 		t.Errorf("rollback to version 0: %s", p.Error())
@@ -77,5 +77,5 @@ func TestSettings_CountOwnersWhoLoseAPlan(t *testing.T) {
 	}
 	var plan node.SettingsApplied
 	settingsCall(t, m, http.MethodPost, "/v1/settings/check", node.SettingsCheck{Text: new("[plans.free]\nlimit = 1\n")}, &plan)
-	wantNotes(t, plan.Notes, "plans.pro is removed: 2 owners lose their plan", "This removes the plan pro.")
+	wantNotes(t, warnings(&plan), "plans.pro is removed: 2 owners lose their plan", "This removes the plan pro.")
 }

@@ -104,7 +104,7 @@ func TestSettings_ApplyAndRollBack(t *testing.T) {
 	// The answer comes when every node that answers goes by it.
 	applied := put(t, c.Members[1], 0, first)
 	everywhere("11")
-	if !applied.Applied || applied.Version != 1 || len(applied.Changes) != 1 || applied.Changes[0].Text() != "~ limits.anonymous.limit = 10 → 11" || len(applied.Notes) != 0 {
+	if !applied.Applied || applied.Version != 1 || len(applied.Changes) != 1 || applied.Changes[0].Text() != "~ limits.anonymous.limit = 10 → 11" || len(warnings(&applied)) != 0 {
 		t.Errorf("applied %+v", applied)
 	}
 	if again := put(t, c.Members[2], 1, first); again.Applied || again.Version != 1 || !again.Same {
@@ -230,7 +230,7 @@ func TestSettings_ApplyAndRollBack(t *testing.T) {
 	// A node that starts again goes by them from its first answer, and one that was away learns what it missed.
 	down := c.Followers()[0]
 	c.Stop(down)
-	if notes := put(t, c.Members[c.Leader()], 3, second).Notes; len(notes) != 1 || !strings.Contains(notes[0], "was not asked") {
+	if notes := warnings(new(put(t, c.Members[c.Leader()], 3, second))); len(notes) != 1 || !strings.Contains(notes[0], "was not asked") {
 		t.Errorf("with a node down: notes %q", notes)
 	}
 	c.Start(down)

@@ -73,7 +73,7 @@ func WriteEffects(w io.Writer, env shell.Env, rows []effects.Effect, partial boo
 	case more > 0 && rows[0].Kind == effects.Admits:
 		fmt.Fprintf(w, "%d more rows: see `sluice settings effects`\n", more)
 	case more > 0:
-		fmt.Fprintf(w, "%d more rows, none of which opens anything: see `sluice settings diff FILE --output json`\n", more)
+		fmt.Fprintf(w, "rows that open nothing and are not shown: %d (see `sluice settings diff FILE --output json`)\n", more)
 	}
 	if partial {
 		fmt.Fprintln(w, "NOT ALL effects could be computed in time; `sluice settings effects FILE --config NODE.toml` has no time limit")
