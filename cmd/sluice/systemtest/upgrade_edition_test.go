@@ -109,9 +109,9 @@ func TestUpgrade_ThenTheEdition_Long(t *testing.T) {
 		}
 	}
 
-	// The previous release cannot have the edition, although the level would still let it join.
+	// A node of the previous release cannot join without the edition, although the level would still let it.
 	c.addBareNode()
-	c.wantNeverServes(before, 4, lasting[0], "all members have edition = 2027")
+	c.wantNeverServes(before, 4, lasting[0], "Copy a member's node.toml.*edition = 2027")
 
 	if status := c.cleanStatus(1); !strings.Contains(status, "bypasses") {
 		t.Errorf("want the stored finding in the status:\n%s", status)
@@ -226,7 +226,7 @@ func TestJoin_WithoutTheEdition_Long(t *testing.T) {
 	}
 }
 
-// A member of the previous release leaves at its stop, while all others have the edition. It is not new, although it cannot say so.
+// A member of the previous release leaves at its stop, while all others have the edition. It is not new, so it may return.
 func TestUpgrade_LastNodeRejoinsWithoutTheEdition_Long(t *testing.T) {
 	longtest.Skip(t)
 	before := previousBinary(t)

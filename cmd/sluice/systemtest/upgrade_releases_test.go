@@ -147,6 +147,7 @@ type releaseData struct {
 
 	Level10 *level10Data `json:"level10"` // nil below level 10
 	Level11 *level11Data `json:"level11"` // nil below level 11
+	Level12 *level12Data `json:"level12"` // nil below level 12
 }
 
 func readRelease(t *testing.T, name string) (data releaseData) {

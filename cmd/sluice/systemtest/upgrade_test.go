@@ -93,6 +93,9 @@ func openArchive(t *testing.T, release string) {
 		if keys.Level11 != nil {
 			keys.Level11.check(t, c)
 		}
+		if keys.Level12 != nil {
+			keys.Level12.check(t, c)
+		}
 	}
 	undo := func() {
 		t.Helper()
