@@ -108,6 +108,7 @@ type Chosen struct {
 	// hostMatters means that host has selected the route, or goes to the upstream. Otherwise the application knows only told.
 	hostMatters bool
 	vague       bool // as in place
+	scriptAt    int  // as in the route of the path as it came
 }
 
 // chosen returns the choices of a request whose path belongs to p.
@@ -115,6 +116,7 @@ func (q *Request) chosen(p *place) Chosen {
 	c := Chosen{host: q.Host, told: q.Told, path: q.Path, header: q.Client, joined: q.Joined, vague: p.vague}
 	if r := p.route; r != nil {
 		c.hostMatters = r.host != "" || r.Settings.PreserveHost
+		c.scriptAt = r.scriptAt
 	}
 	return c
 }
@@ -172,7 +174,7 @@ func (c *Chosen) Append(b []byte, what Choice, r *CompiledRoute) []byte {
 		value, _ := c.headerValue(name)
 		return append(b, value...)
 	default:
-		return r.appendSegment(b, c.path, name)
+		return r.appendSegment(b, c.path, c.scriptAt, name)
 	}
 }
 
@@ -246,13 +248,16 @@ func (r *CompiledRoute) HasSegment(name string) bool { return r.withSegment(name
 
 // appendSegment appends the segment of path that is {name} in the route. Of the readings that lead to the route, it takes the last,
 // which has the fewest escapes and decorations. It folds the case, unless the application tells paths apart by it.
-func (r *CompiledRoute) appendSegment(b, path []byte, name string) []byte {
+func (r *CompiledRoute) appendSegment(b, path []byte, scriptAt int, name string) []byte {
 	r = r.withSegment(name)
 	if r == nil {
 		return b
 	}
 	position := slices.Index(r.segments, name)
-	if ordinaryPath(path) {
+	if position < scriptAt { // the script comes after the segment
+		scriptAt = 0
+	}
+	if ordinaryPath(path) && !hidesScript(path, scriptAt) {
 		return r.appendSegmentAt(b, r.withoutFrontController(path, path), position)
 	}
 	readings := readers.Get().(*reader)
@@ -265,12 +270,17 @@ func (r *CompiledRoute) appendSegment(b, path []byte, name string) []byte {
 			b = r.appendSegmentAt(b[:start], text, position)
 		}
 	})
+	readings.eachWithoutScript(path, scriptAt, func(text, folded []byte) {
+		if r.covers(text, folded, coverAll) {
+			b = r.appendSegmentAt(b[:start], text, position)
+		}
+	})
 	return b
 }
 
 // withoutFrontController returns a reading without frontController if the route covers the rest, and otherwise unchanged.
 func (r *CompiledRoute) withoutFrontController(text, folded []byte) []byte {
-	if hasFrontController(folded) && !r.namesFrontController() && r.covers(afterSegment(text), afterSegment(folded), coverAll) {
+	if hasFrontController(folded) && !r.namesFrontController(0) && r.covers(afterSegment(text), afterSegment(folded), coverAll) {
 		return afterSegment(text)
 	}
 	return text
@@ -278,10 +288,7 @@ func (r *CompiledRoute) withoutFrontController(text, folded []byte) []byte {
 
 // appendSegmentAt appends a segment of a reading. The first has the position 0.
 func (r *CompiledRoute) appendSegmentAt(b, reading []byte, position int) []byte {
-	for range position {
-		reading = afterSegment(reading)
-	}
-	segment, _, _ := bytes.Cut(bytes.TrimPrefix(reading, []byte("/")), []byte("/"))
+	segment, _, _ := bytes.Cut(bytes.TrimPrefix(afterSegments(reading, position), []byte("/")), []byte("/"))
 	if r.caseSensitive {
 		return append(b, segment...)
 	}

@@ -50,6 +50,7 @@ type CompiledRoute struct {
 	rules         []Rule
 	head          *Rule // see combinedHead
 	slot          int   // from 1, in the order of trying
+	scriptAt      int   // see hiddenScriptAt
 	// Places says where requests have their credential.
 	Places      *Places
 	credentials web.Setting
@@ -161,6 +162,9 @@ func NewMatcher(routes []Route) (*Matcher, error) {
 	})
 	for i := range m.routes {
 		m.routes[i].slot = i + 1
+		if len(problems) == 0 { // otherwise a parent may be missing
+			m.routes[i].scriptAt = m.routes[i].hiddenScriptAt()
+		}
 		m.byHost = m.byHost || m.routes[i].host != ""
 		m.depth = max(m.depth, m.routes[i].depth)
 		for _, earlier := range m.routes[:i] {
@@ -363,12 +367,7 @@ func (r *CompiledRoute) Includes(host, path []byte) bool {
 }
 
 // Below returns path without the route's prefix. It counts segments, so escapes in the prefix do not matter.
-func (r *CompiledRoute) Below(path []byte) []byte {
-	for range r.depth {
-		path = afterSegment(path)
-	}
-	return path
-}
+func (r *CompiledRoute) Below(path []byte) []byte { return afterSegments(path, r.depth) }
 
 // rule finds what a method needs, nil if no rule covers it. HEAD is GET unless an earlier rule names it.
 func (r *CompiledRoute) rule(method []byte) *Rule {

@@ -106,3 +106,11 @@ func afterSegment(path []byte) []byte {
 	}
 	return nil
 }
+
+// afterSegments returns a path without its first n segments.
+func afterSegments(path []byte, n int) []byte {
+	for range n {
+		path = afterSegment(path)
+	}
+	return path
+}

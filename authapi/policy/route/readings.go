@@ -12,7 +12,8 @@ import (
 
 // Applications read one path in several ways: they decode escapes once or twice, take an escaped slash for a slash or not,
 // merge slashes, cut a segment at a semicolon, ignore case, or leave out a suffix as in "/admin.json" or a first segment
-// "index.php". A request may pass only if it may in each reading that leads to a rule. The upstream gets the path as it came.
+// "index.php". A request may pass only if it may in each reading that leads to a rule. The upstream gets the path as it came, less a
+// stripped prefix. So the segment after that prefix is a first segment too.
 
 // frontController is the script to which PHP frameworks send every path. They serve "/index.php/admin" as "/admin".
 const frontController = "/index.php"
@@ -23,9 +24,27 @@ func hasFrontController(folded []byte) bool {
 	return (len(folded) == n || len(folded) > n && folded[n] == '/') && web.EqualFold(folded[:n], frontController)
 }
 
-// namesFrontController reports whether the route's own path begins with frontController. r may be nil.
-func (r *CompiledRoute) namesFrontController() bool {
-	return r != nil && hasFrontController([]byte(r.folded[0]))
+// namesFrontController reports whether the route's own path has frontController at a position, counted from 0. r may be nil.
+func (r *CompiledRoute) namesFrontController(position int) bool {
+	if r == nil || position >= r.depth {
+		return false
+	}
+	s := &r.shape.segments[position]
+	return !s.isAny() && s.folded.Value() == frontController
+}
+
+// hiddenScriptAt returns the position of the segment with which the upstream's path begins. It returns 0 if the route strips nothing,
+// or if its own path has frontController there.
+func (r *CompiledRoute) hiddenScriptAt() int {
+	if !r.Settings.StripPrefix || r.namesFrontController(r.Prefix().depth) {
+		return 0
+	}
+	return r.Prefix().depth
+}
+
+// hidesScript reports whether an ordinary path has frontController after a stripped prefix of so many segments.
+func hidesScript(path []byte, stripped int) bool {
+	return stripped > 0 && hasFrontController(afterSegments(path, stripped))
 }
 
 // ordinaryPath reports whether the only other readings of a path are those in another case, without a suffix and without
@@ -68,6 +87,7 @@ type reader struct {
 	odd          byte   // the last byte that applications treat differently, or 0
 	mixed        bool   // the path has more than one kind of such bytes
 	text, folded []byte // the reading at hand, and the same in one case
+	joined       []byte // see eachWithoutScript
 }
 
 var readers = sync.Pool{New: func() any { return new(reader) }}
@@ -110,6 +130,27 @@ func (r *reader) each(path []byte, yield func()) (clear, vague bool) {
 			yield()
 		}
 	}
+}
+
+// eachWithoutScript reads what is left of a clear path after a stripped prefix of so many segments. If a reading begins with
+// frontController, it calls yield with the prefix and the rest of that reading. The prefix has only one reading here, because the
+// upstream never sees it.
+func (r *reader) eachWithoutScript(path []byte, stripped int, yield func(text, folded []byte)) {
+	if stripped == 0 {
+		return
+	}
+	rest := afterSegments(path, stripped)
+	r.decoded = append(r.decoded[:0], path[:len(path)-len(rest)]...)
+	r.decode(true)
+	r.joined = append(r.joined[:0], r.decoded...)
+	prefix := len(r.joined)
+	r.each(rest, func() {
+		if hasFrontController(r.folded) {
+			r.joined = append(r.joined[:prefix], afterSegment(r.text)...)
+			r.folded = appendFolded(r.folded[:0], r.joined)
+			yield(r.joined, r.folded)
+		}
+	})
 }
 
 // decode removes one layer of escapes. A stray percent sign is an error in the first layer, and a literal in later ones.
@@ -320,7 +361,7 @@ func (m *Matcher) locate(q *Request, host []byte) (p place, ok bool) {
 		if hasFrontController(path) || m.first(host, path, path, coverAll, p.route) != p.route {
 			p.add(m, host, path, path)
 		}
-		return p, true
+		return p, p.route == nil || !hidesScript(path, p.route.scriptAt) || p.addBehindScript(m, host, path)
 	}
 	r := readers.Get().(*reader)
 	defer readers.Put(r)
@@ -336,6 +377,9 @@ func (m *Matcher) locate(q *Request, host []byte) (p place, ok bool) {
 		p.add(m, host, r.text, r.folded)
 		p.own = p.own || q.Own != nil && q.Own.Owns(q.Host, r.text)
 	})
+	if clear && p.route != nil && p.route.scriptAt > 0 {
+		clear = p.addBehindScript(m, host, path)
+	}
 	p.vague = vague
 	if vague {
 		for _, c := range m.routes {
@@ -351,10 +395,28 @@ func (m *Matcher) locate(q *Request, host []byte) (p place, ok bool) {
 // add adds the routes of a reading, with and without frontController.
 func (p *place) add(m *Matcher, host, text, folded []byte) {
 	p.addCovering(m, host, text, folded, p.route)
-	if !hasFrontController(folded) || p.route.namesFrontController() {
-		return
+	if hasFrontController(folded) && !p.route.namesFrontController(0) {
+		p.addWithoutScript(m, host, afterSegment(text), afterSegment(folded))
 	}
-	text, folded = afterSegment(text), afterSegment(folded)
+}
+
+// addBehindScript adds the routes that the path leads to if the upstream takes the segment after the stripped prefix for
+// frontController. It reports false if such a reading leaves open where a "{name}" ends.
+func (p *place) addBehindScript(m *Matcher, host, path []byte) (clear bool) {
+	r := readers.Get().(*reader)
+	defer readers.Put(r)
+	r.depth, clear = m.depth+1, true
+	r.eachWithoutScript(path, p.route.scriptAt, func(text, folded []byte) {
+		p.addWithoutScript(m, host, text, folded)
+		if r.mixed && m.reachesName(host, folded, p.route) {
+			clear = false
+		}
+	})
+	return clear
+}
+
+// addWithoutScript adds the routes of a reading from which frontController was removed.
+func (p *place) addWithoutScript(m *Matcher, host, text, folded []byte) {
 	until := p.route
 	if until != nil && !until.covers(text, folded, 0) { // a "{name}" has matched the script, so less specific routes count too
 		until = nil
@@ -378,15 +440,20 @@ func (m *Matcher) unclearName(host []byte, r *reader, sent *CompiledRoute) bool 
 		return true
 	}
 	// The readings treat several kinds of bytes alike. An application may end a segment at one kind, and keep another in the value.
-	bare := r.folded
-	if hasFrontController(bare) && !sent.namesFrontController() {
-		bare = afterSegment(bare)
+	if !r.mixed {
+		return false
 	}
-	return r.mixed && slices.ContainsFunc(m.routes, func(c *CompiledRoute) bool {
+	scripted := hasFrontController(r.folded) && !sent.namesFrontController(0)
+	return m.reachesName(host, r.folded, sent) || scripted && m.reachesName(host, afterSegment(r.folded), sent)
+}
+
+// reachesName reports whether a reading leads up to the first "{name}" of a route that is not less specific than sent. sent may be nil.
+func (m *Matcher) reachesName(host, folded []byte, sent *CompiledRoute) bool {
+	return slices.ContainsFunc(m.routes, func(c *CompiledRoute) bool {
 		if len(c.parts) == 1 || !c.serves(host) || (sent != nil && sent.before(c)) {
 			return false
 		}
 		head := pattern{folded: c.folded[:1]}
-		return head.covers(nil, r.folded, coverFolded) || head.covers(nil, bare, coverFolded)
+		return head.covers(nil, folded, coverFolded)
 	})
 }

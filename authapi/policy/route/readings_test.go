@@ -55,7 +55,10 @@ func FuzzReadings(f *testing.F) {
 	}
 	cfg, _, _, _ := apitest.NewConfig(func(c *authapi.Config) {
 		c.Limit.Anonymous = apitest.Rule(1e12)
-		c.Routes = []authapi.Route{{PathPrefix: "/", Rules: anybody}, {PathPrefix: "/keys", Rules: guarded}}
+		c.Routes = []authapi.Route{
+			{PathPrefix: "/", Rules: anybody}, {PathPrefix: "/keys", Rules: guarded},
+			{PathPrefix: "/shop", Rules: anybody, StripPrefix: true, Upstream: "http://127.0.0.1:1"}, {PathPrefix: "/shop/keys", Rules: guarded},
+		}
 	})
 	srv, err := authapi.New(cfg)
 	if err != nil {
@@ -64,12 +67,18 @@ func FuzzReadings(f *testing.F) {
 	f.Cleanup(func() { srv.Shutdown(context.Background()) })
 	f.Fuzz(func(t *testing.T, path string) {
 		path, _, _ = strings.Cut(path, "?")
-		if a := srv.CheckDescribed(&authapi.Description{Method: "GET", Host: "a", Path: path}); a.Status != 200 {
-			return
+		prefixes := []string{""}
+		if strings.HasPrefix(path, "/") {
+			prefixes = append(prefixes, "/shop") // the application gets the same path
 		}
-		for _, text := range naive(path) {
-			if text == "/keys" || strings.HasPrefix(text, "/keys/") {
-				t.Fatalf("%q passes, and may be read as %q", path, text)
+		for _, prefix := range prefixes {
+			if a := srv.CheckDescribed(&authapi.Description{Method: "GET", Host: "a", Path: prefix + path}); a.Status != 200 {
+				continue
+			}
+			for _, text := range naive(path) {
+				if text == "/keys" || strings.HasPrefix(text, "/keys/") {
+					t.Fatalf("%q passes, and may be read as %q", prefix+path, text)
+				}
 			}
 		}
 	})

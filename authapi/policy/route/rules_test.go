@@ -278,6 +278,39 @@ func TestNeed_FrontController(t *testing.T) {
 	}
 }
 
+func TestNeed_FrontControllerBehindStrippedPrefix(t *testing.T) {
+	t.Parallel()
+	s := newShop(t, func(c *authapi.Config) {
+		c.Limit.Policies = []authapi.Policy{{Name: "stall", By: []authapi.Dimension{"path:stall"}, Routes: []string{"stalls"}, Rule: apitest.Rule(1)}}
+	},
+		authapi.Route{PathPrefix: "/shop", StripPrefix: true, Rules: anybody}, authapi.Route{PathPrefix: "/shop/admin", Rules: guarded},
+		authapi.Route{Name: "stalls", PathPrefix: "/shop/stalls/{stall}", Template: true, Rules: anybody},
+		authapi.Route{PathPrefix: "/t/{tenant}", Template: true, StripPrefix: true, Rules: anybody},
+		authapi.Route{PathPrefix: "/t/{tenant}/admin", Template: true, Rules: guarded},
+		authapi.Route{PathPrefix: "/whole", Rules: anybody}, authapi.Route{PathPrefix: "/whole/admin", Rules: guarded})
+	customer, staff := s.PutKey(nil), s.PutKey(nil, "triggers:write")
+	for _, prefix := range []string{"/shop", "/%73hop", "/t/acme", "/t/a%2Fb", "/t/index.php"} {
+		for _, script := range []string{"/index.php/", "/INDEX.php/", "//index.php//", "/index%2Ephp/", "/index.php%2F", "/index.php;a/"} {
+			for _, rest := range []string{"admin", "Admin/users", "admin.json"} {
+				target := prefix + script + rest
+				if got := s.ways(t, request{method: "GET", target: target, key: customer})["gateway"]; !strings.HasPrefix(got, "40") {
+					t.Errorf("%s gets %s without the scope, want a refusal", target, got)
+				}
+			}
+		}
+	}
+	s.want(t, request{method: "GET", target: "/shop/index.php/admin", key: customer}, "403 insufficient_scope")
+	s.want(t, request{method: "GET", target: "/shop/index.php/admin", key: staff}, "200")
+	for _, target := range []string{"/shop/index.php", "/shop/index.php/cart", "/shop/x/index.php/admin", "/whole/index.php/admin"} {
+		s.want(t, request{method: "GET", target: target}, "200")
+	}
+	s.API.Want(s.plain(t, "/shop/stalls/a", "a"), 200, "")
+	s.API.Want(s.plain(t, "/shop/index.php/stalls/b", "a"), 200, "")
+	for _, target := range []string{"/shop/index.php/stalls/a", "/shop/index.php/stalls/%61", "/shop/stalls/b"} {
+		s.API.Want(s.plain(t, target, "a"), 429, "rate_limit_exceeded")
+	}
+}
+
 func TestNeed_FrontControllerIsNoValueOfAName(t *testing.T) {
 	t.Parallel()
 	s := newShop(t, nil, authapi.Route{PathPrefix: "/", Rules: guarded}, authapi.Route{PathPrefix: "/{tenant}/docs", Template: true, Rules: anybody})
