@@ -358,7 +358,64 @@ func TestSelfService_OneCustomer(t *testing.T) {
 	}
 	for _, key := range credentials[1:] {
 		wantText(t, s.Send("GET", "/api/v1/auth/balances", key, nil).Body, `"owner":"`+p.Org)
-		wantText(t, s.Send("GET", "/api/v1/auth/usage?by=owner&route=app", key, nil).Body, `"owner":"`+p.Org, `"admitted":8`, `"policy":"monthly"`, `"limit":8,"remaining":0`)
+		wantText(t, s.Send("GET", "/api/v1/auth/usage?by=owner&route=app", key, nil).Body, `"owner":"`+p.Org, `"admitted":2`, `"policy":"monthly"`, `"limit":8,"remaining":0`)
+	}
+}
+
+func TestSelfService_OwnUsageFollowsTheStoredOwner(t *testing.T) {
+	t.Parallel()
+	s := openShop(t, nil, func(c *authapi.Config) { apitest.UseLog(t, c) })
+	p := s.Register()
+	owners := []any{"anna", "anna", "bert", p.Org, nil, nil}
+	var keys []apitest.Object
+	for _, owner := range owners {
+		keys = append(keys, s.KeyWith(p.Token, p.Org, apitest.Object{"owner": owner}))
+	}
+	for _, list := range []*[]string{nil, {}} { // each key gets rows under its stored owner, and under the organization
+		s.setList(list)
+		for _, key := range keys {
+			s.Want(s.Send("GET", "/app", apitest.SecretOf(key), nil), 200, "")
+		}
+		s.Want(s.Send("GET", "/app", p.Token, nil), 200, "")
+	}
+	const path = "/api/v1/auth/usage?by=key,user&route=app"
+	for i, key := range keys[:3] {
+		secret := apitest.SecretOf(key)
+		for _, more := range []string{"", "&format=csv", "&owner=" + p.Org, fmt.Sprint("&owner=", owners[i])} {
+			body := s.Send("GET", path+more, secret, nil).Body
+			for j, other := range keys {
+				if got, want := strings.Contains(body, other["id"].(string)), owners[i] == owners[j]; got != want {
+					t.Errorf("with %q, the key %d sees the key %d: %t, want %t", more, i, j, got, want)
+				}
+			}
+			if strings.Contains(body, p.ID) {
+				t.Errorf("with %q, the key %d sees the user's rows: %s", more, i, body)
+			}
+		}
+		wantText(t, s.Send("GET", fmt.Sprint(path, "&key=", key["id"]), secret, nil).Body, `"admitted":2`)
+		s.Want(s.Send("GET", fmt.Sprint(path, "&key=", keys[4]["id"]), secret, nil), 404, "not_found")
+		s.Want(s.Send("GET", path+"&owner=carl", secret, nil), 404, "not_found")
+	}
+	for i := 3; i < len(keys); i++ { // an owner that is named like the organization gets no more than any other
+		body := s.Send("GET", path, apitest.SecretOf(keys[i]), nil).Body
+		if strings.Count(body, "key_") != strings.Count(body, keys[i]["id"].(string))+strings.Count(body, `"key_id"`) {
+			t.Errorf("the key %d sees other keys: %s", i, body)
+		}
+		wantText(t, body, `"admitted":2`)
+	}
+}
+
+func TestSelfService_MeShowsEffectiveScopes(t *testing.T) {
+	t.Parallel()
+	s := openShop(t, &[]string{"notes:read"}, nil)
+	p := s.Register()
+	key := apitest.SecretOf(s.KeyWith(p.Token, p.Org, apitest.Object{"scopes": []string{"*"}}))
+	for credential, want := range map[string][]string{
+		key:       {`"scopes":["*"]`, `"effective_scopes":["notes:read"]`},
+		p.Token:   {`"scopes":[]`, `"effective_scopes":["notes:read"]`},
+		s.backend: {`"scopes":["*"]`, `"effective_scopes":null`},
+	} {
+		wantText(t, s.Send("GET", "/api/v1/auth/me", credential, nil).Body, want...)
 	}
 }
 

@@ -387,6 +387,8 @@ type authBody struct {
 	KeyID          *string           `json:"key_id"`
 	Environment    *string           `json:"environment"`
 	ExpiresAt      *string           `json:"expires_at"`
+	// EffectiveScopes is nil unless scopes.self_service applies, as for a listed key.
+	EffectiveScopes *[]string `json:"effective_scopes"`
 }
 
 func (s *Service) handleMe(c *edge.Call) error {
@@ -397,6 +399,9 @@ func (s *Service) handleMe(c *edge.Call) error {
 	}}
 	if me.Auth.Scopes == nil {
 		me.Auth.Scopes = []string{}
+	}
+	if p.SelfService {
+		me.Auth.EffectiveScopes = new(c.Credential.CountedScopes(c.Settings))
 	}
 	if p.Method == credential.MethodJWT {
 		user, err := s.state.User(p.UserID)

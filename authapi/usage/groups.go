@@ -239,12 +239,15 @@ func matches[T string | []byte](filter string, value T) bool {
 
 // eachRow visits the query's rows of a day, each with the name of its group. The arguments are valid only during the visit.
 func (q *query) eachRow(table Table, day int64, visit func(name []byte, l *labels, cells state.UsageCells)) error {
+	if err := q.share.learn(table, q.prefix(day)); err != nil {
+		return err
+	}
 	var name []byte
 	var l labels
 	return table.EachUsageIn(q.prefix(day), q.environments, func(row state.UsageName, cells state.UsageCells, environment string) {
 		organization, owner, subject := row.Parts()
 		environment = rowEnvironment(organization, owner, subject, environment)
-		if !matches(q.key, subject) || !matches(q.owner, owner) || !matches(q.environment, environment) {
+		if !matches(q.key, subject) || !matches(q.owner, owner) || !matches(q.environment, environment) || !q.share.has(owner, subject) {
 			return
 		}
 		l = row.Labels()

@@ -81,12 +81,14 @@ type Request struct {
 	Accept       string                 // the header
 	TestOnly     bool                   // the caller is a test key
 	self         *state.APIKey          // the caller, if it may see only its owner's rows, or without an owner its own
+	selfService  bool                   // as in the principal of self
 }
 
 // query is a Request that has been read.
 type query struct {
 	span
 	organization, owner, key string
+	share                    *share // nil unless the rows of owner are among those of another
 	environment              string
 	environments             *state.Environments // nil unless rows are selected or grouped by environment
 	route, tag, policy       string

@@ -62,14 +62,14 @@ func (s *Service) Report(ctx context.Context, r Request) (*Report, *Export, erro
 		q.organization = org.ID
 		q.tenant = org.Tenant()
 	}
-	if key != nil {
-		key = withOwner(key, s.cfg.InForce.Live().CountedOwner(org, key.Owner))
-	}
 	if r.self != nil {
-		if err := q.confine(r.self, key); err != nil {
+		if err := q.confine(r, key, s.cfg.State.Key); err != nil {
 			return nil, nil, err
 		}
 		key = cmp.Or(key, r.self)
+	}
+	if key != nil && key.ID != "" { // a token of another issuer always counts for its owner
+		key = withOwner(key, s.cfg.InForce.Live().CountedOwner(org, key.Owner))
 	}
 	report, err := s.begin(ctx, &q)
 	if err != nil {
@@ -105,7 +105,7 @@ func (s *Service) zonesOf(r Request) (zones, error) {
 	z := zones{zone: s.cfg.Zone, cluster: s.cfg.Zone}
 	id := r.Query("owner")
 	if r.self != nil {
-		id = r.self.Owner
+		id = r.countedOwner()
 	}
 	if !web.PlainID(r.Organization) || len(id) > state.MaxUsageName || s.cfg.State.Level() < state.OwnerDayLevel {
 		return z, nil
@@ -120,21 +120,6 @@ func (s *Service) zonesOf(r Request) (zones, error) {
 		z.zone = zone
 	}
 	return z, nil
-}
-
-// confine narrows the query to the rows of a key's owner, or of the key if it has no owner. named is the key in the query, or nil.
-func (q *query) confine(self, named *state.APIKey) error {
-	otherOwner := named != nil && named.Owner != self.Owner
-	otherKey := named != nil && self.Owner == "" && named.ID != self.ID
-	if !matches(q.owner, self.Owner) || otherOwner || otherKey {
-		return web.NotFound()
-	}
-	q.owner = self.Owner
-	if q.owner == "" {
-		q.key = self.ID
-	}
-	q.tenant += " keys" // so that customers cannot take the turns of their seller
-	return nil
 }
 
 // begin collects the counts, fits the query to what the state holds, and returns the report without its rows and quotas.

@@ -55,8 +55,8 @@ func (s *Service) handleOwnReport(c *edge.Call) (err error) {
 		if err != nil {
 			return err
 		}
-		r.self = withOwner(r.self, c.Principal.CountedOwner())
 	}
+	r.selfService = c.Principal.SelfService
 	return s.writeReport(c, r, s.cfg.Organizations.WatchKey(c))
 }
 
