@@ -169,6 +169,11 @@ func startReaders(t *testing.T, maxHeader int) []reader {
 		repeated("<events>", "\n", ":\n", `data: {"usage":{"total_tokens":1}}`+"\n\n"), repeated("<fields>", "data:\n", "event: #\n"),
 	), maxBody, as("text/event-stream"))
 
+	listen := client.prepare(withBody(post("/chat")+"Mcp-Method: subscriptions/listen\r\n", "{}"))
+	firstEvent := func(text string) func() int { return up.responding(as("text/event-stream")(text), listen) }
+	readers = append(readers, reader{"first event of a subscription", `<events>data: {"params":` + anyJSON + "}\n\n",
+		slices.Concat(jsonGrowths, repeated("<events>", ":\n\n", "data:\n\n")), maxBody, firstEvent, http.StatusOK, 0})
+
 	envoy := startEnvoy(t, e)
 	return append(readers,
 		reader{"gRPC check", "POST " + target + host + key + end, requestGrowths, maxHeader, envoy.prepareCheck, http.StatusOK, sample},

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"sluice/authapi/edge"
@@ -28,6 +29,7 @@ type billing struct {
 	admission *policy.Admission
 	requestID string        // "" unless an enforced policy reads its cost from the response
 	src       *streamedBody // nil unless the response's body is read through the billing
+	confirmed atomic.Bool   // the request asks to subscribe, and the response's first event has confirmed that
 
 	mu           sync.Mutex   // guards what follows
 	response     price.Answer // its Body is nil unless it is being read
@@ -76,7 +78,7 @@ func (x *exchange) clientGone() (awaited bool) {
 	if b := x.billing; b != nil {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		awaited = !b.cancels && b.admission.Finders() != nil
+		awaited = !b.cancels && !b.confirmed.Load() && b.admission.Finders() != nil
 		if awaited && b.drain == nil {
 			b.drain = time.AfterFunc(maxDrain, func() { x.cancel(errClientGone) })
 		}
@@ -85,6 +87,16 @@ func (x *exchange) clientGone() (awaited bool) {
 		x.cancel(errClientGone)
 	}
 	return awaited
+}
+
+// drainsSubscription reports whether the client has gone before the upstream's confirmation, so that no cost is worth waiting for. b may be nil.
+func (b *billing) drainsSubscription() bool {
+	if b == nil || !b.confirmed.Load() {
+		return false
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.drain != nil
 }
 
 // noResponse ends a request whose client gets err in place of an upstream's response.
@@ -135,6 +147,9 @@ func (x *exchange) responded(c *edge.Call, out *outgoing, heldBack bool) {
 	}
 	finders := b.admission.Finders()
 	b.response.Body = price.NewBody(b.response.Header, finders, tagger)
+	if isEventStream(&a.header) && out.asksToSubscribe() {
+		b.response.Body.AwaitAcknowledgement(&b.confirmed)
+	}
 	src, streamed := a.body.(*streamedBody)
 	awaitsBody := heldBack || finders != nil || tagger.Awaits(&b.response)
 	if !streamed || !awaitsBody {

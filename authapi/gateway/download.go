@@ -84,7 +84,7 @@ func (d *downloadReader) Read(p []byte) (int, error) {
 	}
 	// The client of a subscription reconnects, and a balancer would count a broken response against this node. Any other response
 	// must not look complete.
-	if err != nil && d.x.subscribes() && d.x.outcomeOf(err) == outcomeAbandoned && !d.x.wasCut() {
+	if err != nil && d.x.events.subscribes() && d.x.outcomeOf(err) == outcomeAbandoned && !d.x.wasCut() {
 		d.err = io.EOF
 	}
 	d.awaitClient(n)

@@ -62,6 +62,13 @@ func failure(kind string) string { return fmt.Sprintf("data: {\"error\":{\"type\
 var endings = map[string][]ending{
 	"gateway": append(refusals((*billingFixture).send),
 		ending{"The response states its final cost", responds(200, events(opening+output+closing)), "admitted", served(statedCost)},
+		ending{"A [subscription](../protect/gateway.md#when-streams-end) ends, and has stated no cost", leavesSubscription(confirmation), "admitted", served(routeCost)},
+		ending{"a subscription has stated a cost", leavesSubscription(confirmation + opening), "admitted", served(openingCost)},
+		ending{"the events of a subscription are free", perEvent(leavesSubscription(confirmation + output)), "admitted", served(routeCost)},
+		ending{"the client leaves before the confirmation", (*billingFixture).leaveBeforeConfirmation, "admitted", served(routeCost)},
+		ending{"a subscription is compressed", (*billingFixture).leaveCompressedSubscription, "admitted", served(routeCost)},
+		ending{"a subscription is priced by tag", (*billingFixture).leaveSubscriptionPricedByTag, "admitted", served(defaultCost)},
+		ending{"the client has not asked to subscribe", responds(200, events(confirmation)), "admitted", served(defaultCost)},
 		ending{"a cost above the advance", responds(200, costing("700")), "admitted", served(highCost)},
 		ending{"a cost of 0", responds(200, costing("0")), "admitted", served(0)},
 		ending{"The policy's `refund` lists the upstream's status, or the gateway's own 502 or 504", responds(500, status(500)), "admitted", bill{}},

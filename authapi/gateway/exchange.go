@@ -49,7 +49,7 @@ type exchange struct {
 	stale   bool                      // the last attempt has failed on a reused connection, before the response's first byte
 
 	known      bool    // the caller has a credential
-	costIsRead bool    // an enforced policy reads its cost from the response, which must then run to its end
+	costIsRead bool    // an enforced policy reads its cost from the response, which must then run to its end unless it is a subscription
 	obscured   bool    // chat is set, and a header may give the body another meaning than chat has found
 	events     *stream // nil unless the response is an event stream
 
@@ -129,9 +129,6 @@ func (x *exchange) endWith(failure error) {
 	})
 }
 
-// subscribes reports whether the response is an event stream that its client can open again.
-func (x *exchange) subscribes() bool { return x.events != nil && x.events.subscription }
-
 // keepRecordOpen makes the request's record wait for the end of the exchange. Another goroutine may have ended it already.
 func (x *exchange) keepRecordOpen(c *edge.Call) {
 	x.mu.Lock()
@@ -146,7 +143,7 @@ func (x *exchange) endRecord(record *edge.OpenRecord, failure error) {
 	switch {
 	case failure == nil, errors.Is(failure, errEnded), errors.Is(failure, errSubscriptionEnded):
 	case errors.Is(failure, errClientGone):
-		transfer.ClientLeft = !x.subscribes() // a subscription has no other end
+		transfer.ClientLeft = !x.events.subscribes() // a subscription has no other end
 	default:
 		transfer.Cut = x.problemOf(failure)
 	}

@@ -48,6 +48,7 @@
 // WebSockets and event streams may never end, so their requests are checked again when credentials or settings change
 // (streams.go). Without that, a revoked key would work as long as its connection lasts. Ending all streams instead would let one
 // revocation disconnect every client. A response that states its cost is not interrupted, because it is charged at its end.
+// A subscription has no such end. [stream.subscribes] is the only place that says what one is.
 package gateway
 
 import (
@@ -199,8 +200,8 @@ func (g *Gateway) LongestRunningTimeout() (longest time.Duration) {
 	return longest
 }
 
-// EndEarlierSubscriptions ends the WebSockets and the event streams of GET requests that [conn.Earlier] selects, unless their cost is
-// read from the response. That includes those whose response has not begun yet. It does not wait.
+// EndEarlierSubscriptions ends the WebSockets and the subscriptions to events that [conn.Earlier] selects. That includes those whose
+// response has not begun yet. It does not wait.
 func (g *Gateway) EndEarlierSubscriptions() {
 	g.streams.stopping.Store(true)
 	g.streams.endStopped()

@@ -25,8 +25,8 @@ type holdingKind uint8
 
 const (
 	heldRequest  holdingKind = iota // it awaits its header, and never ends
-	heldForCost                     // a response whose cost is read; it never ends
-	heldStream                      // it ends before a download, and the oldest first, because its client has most likely forgotten it
+	heldForCost                     // a response whose cost is read, other than a stream; it never ends
+	heldStream                      // unless it must finish, it ends before a download, and the oldest first, because its client has most likely forgotten it
 	heldDownload                    // any other response; the youngest ends first, because its client loses the least
 )
 
@@ -115,7 +115,7 @@ func (h *holding) yields(responses, lead int) bool {
 		// With a lead of one, the two would swap roles, and their retries would end each other's downloads.
 		return responses >= manyDownloads && lead > 1
 	}
-	return h.kind == heldStream && lead > 0
+	return h.kind == heldStream && lead > 0 && !h.stream.mustFinish()
 }
 
 func countResponses(list []*holding) (n int) {
@@ -173,10 +173,10 @@ func (x *exchange) hold(c *edge.Call, s *stream, kind holdingKind) {
 // holdResponse is hold for a response that goes on after the handler.
 func (x *exchange) holdResponse(c *edge.Call) {
 	switch {
-	case x.costIsRead:
-		x.hold(c, nil, heldForCost)
 	case x.events != nil:
 		x.hold(c, x.events, heldStream)
+	case x.costIsRead:
+		x.hold(c, nil, heldForCost)
 	default:
 		x.hold(c, nil, heldDownload)
 	}

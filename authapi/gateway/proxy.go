@@ -97,7 +97,7 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 	switch {
 	case a.body == nil, fit == corsOnly:
 	case isEventStream(&a.header):
-		g.followEvents(c, x)
+		g.followEvents(c, x, out)
 	case !x.costIsRead:
 		x.followAccess(c)
 	}

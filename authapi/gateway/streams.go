@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"maps"
+	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -21,14 +22,32 @@ const streamCheck = 100 * time.Millisecond
 type stream struct {
 	x      *exchange
 	tunnel *tunnel // nil for an event stream
-	// admitted is nil if a policy reads the stream's cost from the response. Such a stream must run to its end, because a customer
-	// can revoke its own token. Once the stream is registered, only streams.check uses the Pass.
+	// admitted is nil if mustFinish can never turn false. Once the stream is registered, only streams.check uses the Pass.
 	admitted *edge.Pass
-	// subscription marks a WebSocket, or an event stream that responds to a GET and whose cost is not read. Its client can open it again.
-	subscription bool
+	asked    bool // the request is a WebSocket's handshake, or asksToSubscribe
 
 	up atomic.Pointer[upstream] // nil during a WebSocket's handshake
 }
+
+// asksToSubscribe reports whether the request is one with which clients subscribe to events: a GET, or MCP's POST.
+func (out *outgoing) asksToSubscribe() bool {
+	for name, value := range out.headers() {
+		if string(name) == "Mcp-Method" && string(value) == "subscriptions/listen" {
+			return true
+		}
+	}
+	return out.methodIn(http.MethodGet)
+}
+
+// subscribes reports whether the stream is a subscription: it has no end of its own, and its client can open it again. A client
+// chooses its method and its headers. So if a cost is read, the upstream must confirm the subscription, and the result may turn true later.
+// s may be nil.
+func (s *stream) subscribes() bool {
+	return s != nil && s.asked && (s.tunnel != nil || !s.x.costIsRead || s.x.billing.confirmed.Load())
+}
+
+// mustFinish reports whether the stream runs to its end, because its cost comes there and a customer can revoke its own token.
+func (s *stream) mustFinish() bool { return s.x.costIsRead && !s.subscribes() }
 
 // end ends the stream although both sides would go on. It may block, because closing TLS writes to the peer.
 func (s *stream) end(cause error) {
@@ -39,13 +58,13 @@ func (s *stream) end(cause error) {
 }
 
 // followEvents registers a response that is an event stream.
-func (g *Gateway) followEvents(c *edge.Call, x *exchange) {
-	s := &stream{x: x}
+func (g *Gateway) followEvents(c *edge.Call, x *exchange, out *outgoing) {
+	s := &stream{x: x, asked: out.asksToSubscribe()}
 	s.up.Store(x.up)
-	if !x.costIsRead {
-		s.subscription, s.admitted = c.HTTP.IsGet(), x.handOverPass(c)
+	if s.asked || !x.costIsRead {
+		s.admitted = x.handOverPass(c)
 	}
-	if s.subscription {
+	if s.asked {
 		s.admitted.FollowSettings()
 	}
 	x.events = s
@@ -167,9 +186,13 @@ func (ss *streams) causeToEnd(s *stream, now time.Time, epoch uint64) error {
 		return s.x.cancelled()
 	case s.tunnel != nil && s.tunnel.idle():
 		return s.x.route.errWebSocketIdle()
+	case s.mustFinish():
+		return nil
+	case s.x.billing.drainsSubscription():
+		return errClientGone
 	case !ss.stops(s) && ss.admits(s, now, epoch):
 		return nil
-	case s.subscription:
+	case s.subscribes():
 		return errSubscriptionEnded
 	}
 	return errAccessLost
@@ -178,7 +201,7 @@ func (ss *streams) causeToEnd(s *stream, now time.Time, epoch uint64) error {
 // stops reports whether the node's stop ends the stream now. A node that keeps serving accepts new subscriptions until it closes.
 // Otherwise their clients would spend their limits on reconnecting.
 func (ss *streams) stops(s *stream) bool {
-	if !s.subscription {
+	if !s.subscribes() {
 		return false
 	}
 	if ss.closed.Load() {
@@ -190,9 +213,6 @@ func (ss *streams) stops(s *stream) bool {
 // admits reports whether the stream's request would still be admitted, and go to the same place. If this node cannot tell, the stream
 // stays, as a running request does.
 func (ss *streams) admits(s *stream, now time.Time, epoch uint64) bool {
-	if s.admitted == nil {
-		return true
-	}
 	return ss.edge.StillAdmits(s.admitted, now, epoch, func(next *route.CompiledRoute, path []byte) (same, final bool) {
 		up := s.up.Load()
 		if s.tunnel != nil && !next.Settings.WebSocket {

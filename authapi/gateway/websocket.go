@@ -75,7 +75,7 @@ func (r *proxy) noteDroppedUpgrade(c *edge.Call) {
 
 // newTunnel registers a tunnel. The error is a 503 if the route has too many or the server is shutting down.
 func (g *Gateway) newTunnel(c *edge.Call, x *exchange) (*tunnel, error) {
-	s := &stream{x: x, admitted: c.NewPass(), subscription: true}
+	s := &stream{x: x, admitted: c.NewPass(), asked: true}
 	s.tunnel = &tunnel{stream: s, x: x, held: newHolding(c, x, s, heldStream), begun: time.Now()}
 	err := g.streams.addWebSocket(s.tunnel)
 	if errors.Is(err, errTooManyWebSockets) {

@@ -174,6 +174,12 @@ func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
 	switch {
 	case outcome == price.Stated:
 		return stated, asStated
+	case price.Subscribed(e.Answer) && !t.byTag:
+		// A subscription has no end at which it could state a final cost, and its events are not a model's output.
+		if stated > 0 {
+			return stated, asStated
+		}
+		return t.routeCost, fixed
 	case outcome == price.Counted:
 		return row.Finder.AddEvents(e.Answer, stated, defaultCost), byEvents
 	case outcome == price.Measured:

@@ -55,6 +55,7 @@ type scanner struct {
 	tagPaths  []string
 	tag       string // with its JSON escapes
 	progress  progress
+	first     *firstEvent // nil unless the request asks to subscribe
 
 	// The current line of an event stream.
 	line    []byte // its beginning
@@ -104,10 +105,12 @@ func (s *scanner) event(c byte) {
 	case c == '\n' && afterCR: // the CR has ended the line
 	case c == '\n' || c == '\r':
 		s.json('\n')
+		s.first.take('\n')
 		s.endLine()
 	default:
 		if s.data {
 			s.json(c)
+			s.first.take(c)
 		}
 		if len(s.line) < maxLine {
 			s.line = append(s.line, c)
@@ -124,6 +127,7 @@ func (s *scanner) endLine() {
 	case len(s.line) == 0: // the event has ended; it need not have been JSON
 		s.value = valueState{path: s.value.path[:0], number: s.value.number[:0], text: s.value.text[:0]}
 		s.progress.next()
+		s.first.end()
 	case string(field) == "event":
 		s.progress.current.setType(value)
 	case s.data && string(value) == doneData:

@@ -76,3 +76,39 @@ func TestApplications_MCPOnTwoUpstreams_Long(t *testing.T) {
 	everywhere(t, c, request{path: "/health", key: key}, http.StatusNoContent)
 	runPublicClient(t, c, script("session.test.js"), object{"key": key, "revoke": c.commandAtLastNode("key", "revoke", "first")})
 }
+
+// TestApplications_MCPSubscriptions_Long lets MCP's client listen at a route whose cost is read from the response.
+func TestApplications_MCPSubscriptions_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	script := installPrograms(t, "testdata/mcp")
+	upstream := startListening(t, script("listenserver.js"))
+	c := startInFrontOf(t, upstream, "")
+	settings := func(scopes string) string {
+		return fmt.Sprintf(`
+scopes.resources = ["mcp"]
+routes = [{ name = "mcp", path = "/mcp", upstream = %q, timeout = "90s", rules = [{ methods = ["*"], scopes = [%s] }] }]
+limits.policies = [
+  { name = "calls", by = ["owner"], routes = ["mcp"], limit = 10_000, window = "month", cost_fields = ["result._meta.cost"], cost_default = 50 },
+  { name = "slots", by = ["owner"], routes = ["mcp"], limit = 1, algorithm = "slots" },
+]
+`, upstream, scopes)
+	}
+	narrower := filepath.Join(t.TempDir(), "narrower.toml")
+	writeExample(t, narrower, settings(`"mcp:use", "mcp:staff"`))
+	first := filepath.Join(t.TempDir(), "first.toml")
+	writeExample(t, first, settings(`"mcp:use"`))
+	c.operate(t, 1, "settings", "apply", first, "--yes", "--prune")
+	keys := object{"staff": c.createKey(t, "staff", "--owner", "staff", "--scope", "mcp:*")}
+	for _, name := range []string{"leaving", "revoked", "narrowed"} {
+		keys[name] = c.createKey(t, name, "--owner", name, "--scope", "mcp:use")
+	}
+	runPublicClient(t, c, script("listen.test.js"), object{
+		"keys": keys, "revoke": c.commandAtLastNode("key", "revoke", "revoked"), "narrow": c.commandAtLastNode("settings", "apply", narrower, "--yes"),
+		"costs": c.commandAtLastNode("requests", "--owner", "leaving", "--output", "json"), "pid": c.byHand[1].cmd.Process.Pid,
+	})
+	control{c, t}.ended(1)
+	if code := c.byHand[1].cmd.ProcessState.ExitCode(); code != 0 {
+		t.Errorf("the node ended with the code %d, want 0", code)
+	}
+}
