@@ -3,13 +3,32 @@ package authapi
 import (
 	"slices"
 
+	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 )
 
 // routeTable is every route that Sluice itself answers.
 func (s *Server) routeTable() []edge.Route {
-	return slices.Concat(s.edgeRoutes(), edge.ResourceRoutes(), s.limits.Routes(), s.keyChecks().Routes(), s.accounts.Routes(), s.explain.Routes(),
+	routes := slices.Concat(s.edgeRoutes(), edge.ResourceRoutes(), s.limits.Routes(), s.keyChecks().Routes(), s.accounts.Routes(), s.explain.Routes(),
 		s.withWarnings(s.organizations.Routes()), s.usage.Routes(), s.withWarnings(s.owners.Routes()), s.withWarnings(s.balances.Routes()), s.providers.Routes())
+	for i, r := range routes {
+		if slices.Contains(openWhileDisabled, r.Method+" "+r.Pattern) {
+			routes[i].Waives |= credential.EnabledOrganization
+		}
+	}
+	return routes
+}
+
+// openWhileDisabled lists the only calls at which a session in a disabled organization passes. They concern the user's own account,
+// and lead to the user's other organizations. Signing in and refreshing need no session. Creating an organization is left out, or a
+// suspended customer would be back with one call.
+var openWhileDisabled = []string{
+	"POST /api/v1/auth/logout", "POST /api/v1/auth/logout-all", "GET /api/v1/auth/sessions", "DELETE /api/v1/auth/sessions/{id}",
+	"GET /api/v1/auth/me", "DELETE /api/v1/auth/me", "POST /api/v1/auth/password", "POST /api/v1/auth/me/email", "PUT /api/v1/auth/me/email",
+	"POST /api/v1/auth/me/totp", "PUT /api/v1/auth/me/totp", "DELETE /api/v1/auth/me/totp",
+	"GET /api/v1/auth/identities", "POST /api/v1/auth/identities/{provider}/link", "DELETE /api/v1/auth/identities/{provider}",
+	"GET /api/v1/auth/me/invitations", "POST /api/v1/auth/me/invitations/{id}/accept", "DELETE /api/v1/auth/me/invitations/{id}",
+	"GET /api/v1/organizations",
 }
 
 // edgeRoutes returns the routes of the health checks, the OpenAPI document and the forward-auth check.

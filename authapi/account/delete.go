@@ -1,9 +1,12 @@
 package account
 
 import (
+	"net/http"
+
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
 	"sluice/authapi/organization"
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -27,7 +30,7 @@ func (s *Service) handleDeleteMe(c *edge.Call) error {
 	if err := s.Reauthenticate(c, user, req.Password); err != nil {
 		return err
 	}
-	if err := s.checkNoSellerEnds(user); err != nil {
+	if err := s.checkOrganizationsMayEnd(user); err != nil {
 		return err
 	}
 	if err := s.endManyOrganizations(c, user); err != nil {
@@ -64,8 +67,8 @@ func (s *Service) endsWithAccount(m state.Membership) (bool, error) {
 	return len(members) < 2, err
 }
 
-// checkNoSellerEnds refuses to delete an account that would take a seller with it.
-func (s *Service) checkNoSellerEnds(user *state.User) error {
+// checkOrganizationsMayEnd refuses to delete an account that would take a seller or a disabled organization with it.
+func (s *Service) checkOrganizationsMayEnd(user *state.User) error {
 	memberships, err := s.state.MembershipsOf(user.ID)
 	if err != nil {
 		return err
@@ -75,14 +78,19 @@ func (s *Service) checkNoSellerEnds(user *state.User) error {
 		if err != nil {
 			return err
 		}
-		if org == nil || !org.Seller {
+		if org == nil || (!org.Seller && org.DisabledAt == 0) {
 			continue
 		}
 		ends, err := s.endsWithAccount(m)
 		if err != nil {
 			return err
 		}
-		if ends {
+		switch {
+		case !ends:
+		case org.DisabledAt != 0:
+			return web.NewProblem(http.StatusConflict, state.CodeConflict,
+				org.ID+" is suspended, and would be deleted with this account; ask the provider of this API to delete the account")
+		default:
 			return organization.SellerNotDeleted(org.ID)
 		}
 	}

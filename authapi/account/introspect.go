@@ -13,6 +13,7 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 	"sluice/authapi/web"
+	"sluice/raftfsm/state"
 )
 
 const scopeIntrospect = "tokens:introspect"
@@ -214,6 +215,9 @@ func (s *Service) introspectRefresh(c *edge.Call, presented credential.RefreshTo
 		}
 		return nil, credential.ErrUnknown // its predecessor may have been spent on another node an instant ago
 	}
+	if disabled, err := s.inDisabledOrganization(session); disabled || err != nil {
+		return nil, err
+	}
 	in, err := s.introspectSession(c, session.UserID, session.OrganizationID, org)
 	if err != nil || in == nil {
 		return nil, err
@@ -221,6 +225,12 @@ func (s *Service) introspectRefresh(c *edge.Call, presented credential.RefreshTo
 	in.TokenType, in.SessionID, in.ClientID = tokenRefresh, session.ID, credential.OwnClient
 	in.Issued, in.Expires = session.RefreshedAt/1000, s.cfg.Auth.SessionExpiry(session)/1000
 	return in, nil
+}
+
+// inDisabledOrganization reports whether the session's next access token would be for a disabled organization.
+func (s *Service) inDisabledOrganization(session *state.Session) (bool, error) {
+	auth, err := s.state.TokenAuth(session.ID, session.UserID, session.OrganizationID)
+	return auth != nil && auth.OrganizationDisabled, err
 }
 
 // introspectSession is introspectUser for a token. With scopes.self_service, a token for another organization must not get the

@@ -282,8 +282,12 @@ func (s *Service) newSession(c *edge.Call, user *state.User, organizationID, rol
 
 // accessToken issues a token of a user's session, and returns when it expires.
 func (s *Service) accessToken(c *edge.Call, user *state.User, session *state.Session, organizationID, role string) (string, int64, error) {
+	disabled, err := cluster.OrganizationDisabled(s.state, organizationID)
+	if err != nil {
+		return "", 0, err
+	}
 	return s.credentials.Tokens().IssueFor(credential.Holder{
-		UserID: user.ID, SessionID: session.ID, OrganizationID: organizationID, Role: role,
+		UserID: user.ID, SessionID: session.ID, OrganizationID: organizationID, Role: role, Disabled: disabled,
 		Deadline: s.cfg.Auth.SessionDeadline(session.CreatedAt), MustVerify: s.cfg.Auth.MustVerify(user),
 	}, c.Now)
 }

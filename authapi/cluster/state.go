@@ -42,7 +42,7 @@ type State interface {
 	InvitationsTo(organizationID, after string, limit int) ([]state.Invitation, error)
 	// InvitationsOf lists a user's invitations, by organization id, after the id `after` ("" for the first page).
 	InvitationsOf(userID, after string, limit int) ([]state.Invitation, error)
-	// PlannedOrganizations lists those organizations of a user that have a plan, by id, and reads no others.
+	// PlannedOrganizations lists those organizations of a user that have a plan and are not disabled, by id. It reads none without a plan.
 	PlannedOrganizations(userID string) ([]state.Organization, error)
 	// KeyAuth returns all that is needed to authenticate a key, in one consistent read. hash is the SHA-256 of the current or
 	// previous secret. It also finds revoked and expired keys.
@@ -194,4 +194,10 @@ func TenantOf(from State, organization string) string {
 		return org.Tenant()
 	}
 	return organization
+}
+
+// OrganizationDisabled reports whether an operator has disabled the organization with this id. An unknown one is not disabled.
+func OrganizationDisabled(from State, id string) (bool, error) {
+	org, err := from.Organization(id)
+	return org != nil && org.DisabledAt != 0, err
 }

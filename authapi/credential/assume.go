@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/policy"
 	"sluice/raftfsm/state"
 )
@@ -52,6 +53,13 @@ func (s *Store) AssumeUser(set *policy.Set, id, organization string) (*Entry, er
 	}
 	cred := &Entry{Role: auth.Role, Lacks: s.Lacks(user), Principal: &Principal{Method: MethodJWT, UserID: id, OrganizationID: organization}}
 	cred.Personal = !auth.Chosen
+	disabled, err := cluster.OrganizationDisabled(s.state, organization)
+	if err != nil {
+		return nil, err
+	}
+	if disabled {
+		cred.Lacks |= EnabledOrganization
+	}
 	cred.Payer, err = s.sessionPayer(set, claims, auth)
 	cred.Principal.SelfService = cred.Payer.IsSelfService()
 	return cred, err

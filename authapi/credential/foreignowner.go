@@ -38,7 +38,7 @@ func (s *Store) bindOwner(set *policy.Set, cred *Entry) error {
 		policy.Account{Organization: org, Owner: owner},
 	)
 	key.Tenant, key.Foreign = policy.TenantOf(s.limits, org.Tenant()), true
-	cred.Payer, cred.ownerDisabled = set.KeyPayer(key), owner.Disabled
+	cred.Payer, cred.ownerDisabled = set.KeyPayer(key), owner.Disabled || org.DisabledAt != 0
 	p.OrganizationID, p.Owner, p.Environment = t.Seller, t.Owner, EnvLive
 	return nil
 }

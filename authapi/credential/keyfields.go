@@ -94,22 +94,29 @@ func (e *Entry) CheckUse(client netip.Addr) *web.Problem {
 	return e.CheckHolder()
 }
 
-// CheckHolder returns the 403 for a valid credential that no client may use now, or nil: its user lacks a [Requirement], or
-// its owner is disabled. Such a credential stays in the cache, because a suspended customer's programs keep sending it.
+// CheckHolder returns the 403 for a valid credential that no client may use now, or nil: its session lacks a [Requirement], or
+// its owner or organization is disabled. Such a credential stays in the cache, because a suspended customer's programs keep sending it.
 func (e *Entry) CheckHolder() *web.Problem {
-	if e.Lacks != NoRequirement {
-		return e.Lacks.problem()
-	}
-	if !e.ownerDisabled {
+	if e.Lacks == NoRequirement && !e.ownerDisabled {
 		return nil
 	}
-	p := e.Principal
-	name, kind, id, issuedBy := "API key", cluster.KindKey, p.KeyID, ""
-	if p.Foreign != nil {
-		name, kind, id, issuedBy = "token", cluster.KindForeignUser, p.Foreign.Subject, p.Foreign.Issuer
+	if ofUser := e.Lacks &^ EnabledOrganization; ofUser != NoRequirement {
+		return ofUser.problem()
 	}
-	return web.NewProblem(http.StatusForbidden, "owner_disabled", "the customer who owns this "+name+" is suspended; ask the provider of this API").
-		Concerning(p.OrganizationID, kind, id, cluster.WhyOwnerDisabled).OfKey(p.CountedOwner(), p.Environment).OfIssuer(issuedBy)
+	p := e.Principal
+	who, kind, id, issuedBy := "the customer who owns this API key", cluster.KindKey, p.KeyID, ""
+	switch {
+	case p.Foreign != nil:
+		who, kind, id, issuedBy = "the customer who owns this token", cluster.KindForeignUser, p.Foreign.Subject, p.Foreign.Issuer
+	case p.Method == MethodJWT:
+		who, kind, id = "the organization of this session", cluster.KindUser, p.UserID
+	}
+	return Suspended(who).Concerning(p.OrganizationID, kind, id, cluster.WhyOwnerDisabled).OfKey(p.CountedOwner(), p.Environment).OfIssuer(issuedBy)
+}
+
+// Suspended returns the 403 for a disabled owner or organization. who is the subject of its sentence.
+func Suspended(who string) *web.Problem {
+	return web.NewProblem(http.StatusForbidden, "owner_disabled", who+" is suspended; ask the provider of this API")
 }
 
 // checkNetwork returns the 403 for a client outside the credential's networks, or nil. The zero address is in no network.

@@ -28,9 +28,9 @@ type Entry struct {
 	key       packedKey // of a key or a key's token
 	madeFrom  *[32]byte // of a key's token: the SHA-256 of the key
 
-	ownerDisabled bool // see CheckHolder
+	ownerDisabled bool // or the organization of a key or of another issuer's token; see CheckHolder
 	Personal      bool // JWT: the session is for the user's personal organization
-	// Lacks is what a session's user must do first. CheckUse refuses the credential unless it is NoRequirement.
+	// Lacks is what a session needs first. CheckUse refuses the credential unless it is NoRequirement.
 	Lacks Requirement
 }
 
@@ -155,7 +155,8 @@ func (s *Store) keyEntry(set *policy.Set, auth *state.KeyAuth, hash [32]byte, no
 	if k.ExpiresAt != 0 {
 		validTo = min(validTo, k.ExpiresAt)
 	}
-	if keyState == state.KeyDisabled && k.DisabledBy != state.ByOwner { // Entry.CheckUse refuses a disabled owner, with a 403
+	suspended := k.DisabledBy == state.ByOwner || k.DisabledBy == state.ByDisabledOrganization // Entry.CheckUse refuses it, with a 403
+	if keyState == state.KeyDisabled && !suspended {
 		return nil, failedKey(k, owner, "the API key is disabled", cluster.WhyDisabled)
 	}
 	fields, err := s.fieldsOf(&auth.Key)
@@ -228,6 +229,9 @@ func (s *Store) lookupSession(set *policy.Set, cl *Claims, now time.Time) (*Entr
 			return nil, failedSession(cl)
 		}
 		cred.Lacks = s.Lacks(user)
+	}
+	if auth.OrganizationDisabled { // a change touches state.OnAccount of each member
+		cred.Lacks |= EnabledOrganization
 	}
 	if cred.Names, err = s.namesOf(cl.UserID); err != nil {
 		return nil, err

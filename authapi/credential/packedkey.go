@@ -83,7 +83,7 @@ func packKey(auth *state.KeyAuth, hash *[32]byte, validTo int64, tenant limiter.
 	org, terms := auth.Organization, auth.Owner.Terms(auth.Organization)
 	hasTerms := terms != state.OwnerTerms{} || org.Overrides != ""
 	number(flagIf(k.RateCapped, flagCapped) | flagIf(org.Seller, flagSeller) | flagIf(hasTerms, flagTerms) |
-		flagIf(auth.Owner != nil && auth.Owner.Disabled, flagOwnerDisabled))
+		flagIf(org.DisabledAt != 0 || auth.Owner != nil && auth.Owner.Disabled, flagOwnerDisabled))
 	if hasTerms {
 		text(terms.Plan)
 		text(string(terms.Overrides))

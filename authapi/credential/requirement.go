@@ -7,7 +7,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Requirement is something that the settings require of a user. Until the user has it, the user's sessions pass only at the routes
+// Requirement is something that a user's session needs. Until it has that, the session passes only at the routes
 // that name it. Every other check of a credential refuses them, through [Entry.CheckHolder].
 type Requirement uint8
 
@@ -16,9 +16,11 @@ const (
 	NoRequirement Requirement = 0
 	VerifiedEmail Requirement = 1
 	SecondFactor  Requirement = 2
+	// EnabledOrganization is lacking if the session is for a disabled organization. A session can lack it besides one of the others.
+	EnabledOrganization Requirement = 4
 )
 
-// Lacks returns the first requirement that a user does not meet. The address comes first: a stranger who has registered with it
+// Lacks returns the first requirement of the settings that a user does not meet. The address comes first: a stranger who has registered with it
 // must not be able to leave a second factor behind.
 func (s *Store) Lacks(user *state.User) Requirement {
 	switch {
@@ -30,7 +32,7 @@ func (s *Store) Lacks(user *state.User) Requirement {
 	return NoRequirement
 }
 
-// problem returns the 403 for a user who lacks r.
+// problem returns the 403 for a user who lacks r, which is VerifiedEmail or SecondFactor.
 func (r Requirement) problem() *web.Problem {
 	if r == VerifiedEmail {
 		return web.NewProblem(http.StatusForbidden, "email_unverified",

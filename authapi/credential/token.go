@@ -36,6 +36,8 @@ const (
 	// UnverifiedAudience is aud in the tokens of a locked account, so that services which verify tokens themselves refuse them. Sluice
 	// reads the account instead, so here such a token works as soon as the address is verified.
 	UnverifiedAudience = "urn:sluice:email-unverified"
+	// DisabledAudience is like UnverifiedAudience for the tokens of a session in a disabled organization.
+	DisabledAudience = "urn:sluice:organization-disabled"
 )
 
 // Claims is what a verified access token says.
@@ -71,12 +73,13 @@ type accessClaims struct {
 	ID             string           `json:"jti"`
 	SessionID      string           `json:"sid,omitempty"`
 	OrganizationID string           `json:"org,omitempty"`
-	Role           string           `json:"role,omitempty"`        // for services that verify the token themselves; Sluice reads the membership
-	ClientID       string           `json:"client_id,omitempty"`   // missing in tokens of older versions
-	Scope          string           `json:"scope,omitempty"`       // of a key's token
-	KeyScope       string           `json:"key_scope,omitempty"`   // replaces Scope for Sluice itself, if scopes.self_service has narrowed that
-	Environment    string           `json:"environment,omitempty"` // of a key's token, for services that verify it themselves
-	KeyTag         string           `json:"key_tag,omitempty"`     // of a key's token
+	DisabledOrg    string           `json:"disabled_org,omitempty"` // replaces OrganizationID, which other services trust; without either, the personal one applies
+	Role           string           `json:"role,omitempty"`         // for services that verify the token themselves; Sluice reads the membership
+	ClientID       string           `json:"client_id,omitempty"`    // missing in tokens of older versions
+	Scope          string           `json:"scope,omitempty"`        // of a key's token
+	KeyScope       string           `json:"key_scope,omitempty"`    // replaces Scope for Sluice itself, if scopes.self_service has narrowed that
+	Environment    string           `json:"environment,omitempty"`  // of a key's token, for services that verify it themselves
+	KeyTag         string           `json:"key_tag,omitempty"`      // of a key's token
 }
 
 // These methods implement jwt.Claims.
@@ -147,6 +150,7 @@ type Holder struct {
 	Role       string // the user's role in the organization
 	Deadline   int64  // when the session ends, in Unix milliseconds; the token expires by then
 	MustVerify bool   // the account is locked until its address is verified; the token gets UnverifiedAudience
+	Disabled   bool   // the organization is disabled; the token gets DisabledAudience, and neither org nor role
 }
 
 // IssueFor is Issue with all that a token can say.
@@ -160,14 +164,17 @@ func (t *Tokens) IssueFor(h Holder, now time.Time) (token string, expiresAt int6
 		return "", 0, state.ErrUnavailable
 	}
 	issued, expires := now.Unix(), min(now.Unix()+int64(t.ttl/time.Second), h.Deadline/1000)
-	audience := t.issuer
-	if h.MustVerify {
-		audience = UnverifiedAudience
-	}
-	token, err = key.token(&accessClaims{
-		Issuer: t.issuer, Subject: h.UserID, Audience: jwt.ClaimStrings{audience}, Expires: &expires, Issued: &issued,
+	claims := &accessClaims{
+		Issuer: t.issuer, Subject: h.UserID, Audience: jwt.ClaimStrings{t.issuer}, Expires: &expires, Issued: &issued,
 		ID: web.NewID(web.IDToken, now), SessionID: h.SessionID, OrganizationID: h.OrganizationID, Role: h.Role, ClientID: OwnClient,
-	})
+	}
+	if h.Disabled {
+		claims.Audience[0], claims.DisabledOrg, claims.OrganizationID, claims.Role = DisabledAudience, h.OrganizationID, "", ""
+	}
+	if h.MustVerify {
+		claims.Audience[0] = UnverifiedAudience
+	}
+	token, err = key.token(claims)
 	return token, expires * 1000, err
 }
 
@@ -257,14 +264,14 @@ func (t *Tokens) verifyWith(key *signingKey, token string, now time.Time) (Claim
 	).ParseWithClaims(token, &ac, func(*jwt.Token) (any, error) { return key.verify, nil })
 	switch {
 	case !web.SameButLoopbackPort(t.issuer, ac.Issuer) || len(ac.Audience) != 1,
-		ac.Audience[0] != ac.Issuer && ac.Audience[0] != UnverifiedAudience:
+		ac.Audience[0] != ac.Issuer && ac.Audience[0] != UnverifiedAudience && ac.Audience[0] != DisabledAudience:
 		return Claims{}, ErrTokenInvalid
 	case errors.Is(err, jwt.ErrTokenExpired): // the library checks claims after the signature only
 		return Claims{UserID: ac.Subject, SessionID: ac.SessionID}, ErrTokenExpired
 	case err != nil || ac.Issued == nil:
 		return Claims{}, ErrTokenInvalid
 	}
-	cl := Claims{UserID: ac.Subject, SessionID: ac.SessionID, OrganizationID: ac.OrganizationID, TokenID: ac.ID}
+	cl := Claims{UserID: ac.Subject, SessionID: ac.SessionID, OrganizationID: cmp.Or(ac.OrganizationID, ac.DisabledOrg), TokenID: ac.ID}
 	if ac.KeyTag != "" {
 		cl.UserID, cl.Key = "", &KeyClaims{ID: ac.Subject, Scope: cmp.Or(ac.KeyScope, ac.Scope), tag: ac.KeyTag}
 	}

@@ -132,9 +132,9 @@ func (a *authenticator) admit(c *Call, cost int64) error {
 	return nil
 }
 
-// waives reports whether a user who lacks a requirement makes one of the calls that are allowed without it. r may be nil.
+// waives reports whether a session that lacks requirements makes one of the calls that are allowed without them. r may be nil.
 func (r *Route) waives(cred *credential.Entry) bool {
-	return r != nil && r.Waives&cred.Lacks != 0
+	return cred.Lacks != credential.NoRequirement && r != nil && cred.Lacks&^r.Waives == 0
 }
 
 // ignores reports whether a request goes on as anonymous after its credential has failed with err.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge/conn"
 	"sluice/authapi/policy"
@@ -55,6 +56,9 @@ func (r *record) noteCaller(p *credential.Principal, results *checkResults) {
 	}
 	if k := results.failedKey; k != nil {
 		entry.OrganizationID, entry.Owner = k.Organization, k.Owner
+		if k.Kind == cluster.KindUser { // the session of a disabled organization
+			entry.UserID = k.ID
+		}
 	}
 }
 

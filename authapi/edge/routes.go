@@ -84,7 +84,7 @@ type Route struct {
 	Revokes bool
 	// FindsSession marks a call that tells a page whether anybody is signed in; see [Call.fromSignedOutPage].
 	FindsSession bool
-	// Waives names the requirements that a user may still lack here.
+	// Waives names the requirements that a session may still lack here.
 	Waives credential.Requirement
 	// Yields lets a gateway route that covers the path go first, so that a new endpoint takes no path from an application.
 	// That does not hold on Config.APIHosts, or below [route.OwnPrefixes]. List other paths in [route.YieldingPaths].

@@ -56,6 +56,8 @@ type exportedOrganization struct {
 	Metadata  state.Metadata   `json:"metadata,omitempty"`
 	Seller    bool             `json:"seller,omitempty"`
 	Overrides []owner.Override `json:"overrides,omitempty"`
+	// DisabledAt is left out if it is nil, because an import of 0.12.0 refuses the field.
+	DisabledAt *string `json:"disabled_at,omitempty"`
 }
 
 type exportedOwner struct {
@@ -145,6 +147,7 @@ func exportOrganization(o *state.Organization) exportedOrganization {
 	return exportedOrganization{
 		Type: "organization", ID: o.ID, Name: o.Name, Personal: o.Personal, Plan: web.TextOrNull(o.Plan), CreatedAt: web.FormatTime(o.CreatedAt),
 		Metadata: o.Metadata, Seller: o.Seller, Overrides: owner.ShowOverrides(policy.Names{}, o.Overrides, time.Time{}),
+		DisabledAt: web.TimeOrNull(o.DisabledAt),
 	}
 }
 

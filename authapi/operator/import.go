@@ -125,8 +125,10 @@ type importedRow struct {
 	size int
 	// fields are the names of the line's fields. An empty id, personal_organization_id, created_at, scopes or email_verified is left out.
 	fields []string
-	// selling is set in place of row for an owner, or for an organization that is a seller or has overrides.
+	// selling is set in place of row for an owner, or for an organization that is a seller, has overrides or is disabled.
 	selling *importLine
+	// suspended means that the line has disabled its organization.
+	suspended bool
 	// backup is set in place of row for the line of a backup.
 	backup *state.BackupRow
 	// givesID marks a line that has its own id, or that of a personal organization.
@@ -282,7 +284,7 @@ func (s *Service) importRow(text []byte) (row importedRow, detail string) {
 		return row, detail
 	case l.Type == "owner" && !web.PlainID(l.OrganizationID):
 		return row, "organization_id: must be the id of the owner's organization"
-	case l.Type == "owner", l.Type == "organization" && (l.Seller || l.Overrides != nil):
+	case l.Type == "owner", l.Type == "organization" && (l.Seller || l.Overrides != nil || l.DisabledAt != ""):
 		return importedRow{selling: &l, fields: fields}, ""
 	case l.Type == "organization", l.Type == "member":
 		return importedRow{leftOut: true}, ""

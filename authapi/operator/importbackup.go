@@ -29,6 +29,7 @@ func (m Importer) importBackup(ctx context.Context, lines []importedRow, report 
 	}
 	for len(lines) > 0 {
 		var cmd state.ImportBackup
+		level := uint64(state.Level8)
 		for i, size := 0, 0; i < min(len(lines), importRows); i++ {
 			size += lines[i].size
 			if i > 0 && size > importBatch {
@@ -41,9 +42,12 @@ func (m Importer) importBackup(ctx context.Context, lines []importedRow, report 
 			if row.Member != nil && m.s.state.Level() < state.Level11 { // likewise
 				row.Member.InvitedEmail = ""
 			}
+			if row.Organization != nil && row.Organization.DisabledAt != 0 { // without the field, its keys would work
+				level = state.Level13
+			}
 			cmd.Rows = append(cmd.Rows, row)
 		}
-		atLevel, err := cluster.AtLevel(ctx, asOperator, m.s.state.Level(), state.Level8)
+		atLevel, err := cluster.AtLevel(ctx, asOperator, m.s.state.Level(), level)
 		if err != nil {
 			return err
 		}

@@ -20,7 +20,7 @@ var lineFields = map[string][]string{
 		"rate_limit", "created_at", "disabled_by", "created_by", "rotated_at", "rate_limit_by_operator",
 	),
 	"owner":        {"organization_id", "owner", "name", "plan", "enabled", "anchor_day", "time_zone", "metadata", "overrides", "spent"},
-	"organization": {"id", "organization_id", "name", "personal", "plan", "created_at", "metadata", "seller", "overrides"},
+	"organization": {"id", "organization_id", "name", "personal", "plan", "created_at", "metadata", "seller", "overrides", "disabled_at"},
 	"member":       {"organization_id", "user_id", "role", "invited_email", "created_at"},
 }
 

@@ -79,11 +79,34 @@ func (m *ownerImport) apply(ctx context.Context, lines []importedRow) error {
 		return err
 	}
 	for i := range lines {
+		if err := m.suspend(ctx, &lines[i]); err != nil {
+			return err
+		}
 		if err := m.refuse(lines[i].line, m.add(ctx, &lines[i])); err != nil {
 			return err
 		}
 	}
 	return m.send(ctx)
+}
+
+// suspend disables the organization of a line that has disabled_at, whatever else is wrong with the line. An error ends the import,
+// because the organization's keys would work. An import enables no organization.
+func (m *ownerImport) suspend(ctx context.Context, line *importedRow) error {
+	l := line.selling
+	if l.Type != "organization" || l.DisabledAt == "" {
+		return nil
+	}
+	org, err := m.organization(cmp.Or(l.ID, l.OrganizationID))
+	if err != nil || org == nil || org.DisabledAt != 0 || org.ID == state.DefaultOrgID {
+		return err
+	}
+	if !m.dryRun {
+		if _, err := m.s.setDisabled(ctx, m.by, org.ID, true, ""); err != nil {
+			return err
+		}
+	}
+	org.DisabledAt, line.suspended = m.owners.Clock().UnixMilli(), true
+	return nil
 }
 
 // refuse reports err if it is a mistake in the line, and otherwise returns it.
@@ -162,14 +185,16 @@ func (m *ownerImport) addTerms(ctx context.Context, org *state.Organization, lin
 		return web.Invalid("plan", "must be a string or null")
 	}
 	var d difference
+	d.note("disabled_at", l.DisabledAt != "" && org.DisabledAt == 0, false)
 	d.note("plan", plan != "" && m.owners.Settings.Live().StoredPlan(plan) != org.Plan, false)
 	d.note("overrides", l.Overrides != nil && org.Overrides != "" && m.describe(overrides) != m.describe(org.Overrides), false)
 	before := *org
-	if org.Seller, org.Overrides = org.Seller || l.Seller, cmp.Or(org.Overrides, overrides); *org == before {
+	org.Seller, org.Overrides = org.Seller || l.Seller, cmp.Or(org.Overrides, overrides)
+	if *org == before && !line.suspended {
 		m.report.compared(line.line, "the organization", d)
 		return nil
 	}
-	if !m.dryRun {
+	if *org != before && !m.dryRun {
 		ctx, err := m.prepared(ctx, org.ID == state.DefaultOrgID)
 		if err != nil {
 			return err

@@ -23,14 +23,15 @@ type Page[T any] struct {
 
 // Organization is an organization as operators see it. Times are RFC 3339 in UTC.
 type Organization struct {
-	ID        string         `json:"id"`
-	Name      string         `json:"name"`
-	Personal  bool           `json:"personal"`
-	Plan      *string        `json:"plan"`
-	CreatedAt string         `json:"created_at"`
-	DeletedAt *string        `json:"deleted_at"`
-	Metadata  state.Metadata `json:"metadata"`
-	Seller    bool           `json:"seller"`
+	ID         string         `json:"id"`
+	Name       string         `json:"name"`
+	Personal   bool           `json:"personal"`
+	Plan       *string        `json:"plan"`
+	CreatedAt  string         `json:"created_at"`
+	DeletedAt  *string        `json:"deleted_at"`
+	Metadata   state.Metadata `json:"metadata"`
+	Seller     bool           `json:"seller"`
+	DisabledAt *string        `json:"disabled_at"`
 	// Overrides is nil if there are none, and includes expired ones. It is a pointer, so that an Organization stays comparable.
 	Overrides *[]owner.Override `json:"overrides"`
 	// Storage is nil for a seller, and in the answers of [Sellers].
@@ -118,7 +119,10 @@ func (s *Service) newOrganization(o *state.Organization) Organization {
 	names := s.settings.Live().Names
 	created := cmp.Or(o.CreatedAt, s.clock().UnixMilli()) // the default organization has no time until it is stored
 	plan := web.TextOrNull(names.PlanName(o.Plan))
-	shown := Organization{o.ID, o.Name, o.Personal, plan, web.FormatTime(created), web.TimeOrNull(o.DeletedAt), o.Metadata, o.Seller, nil, nil}
+	shown := Organization{
+		ID: o.ID, Name: o.Name, Personal: o.Personal, Plan: plan, CreatedAt: web.FormatTime(created), DeletedAt: web.TimeOrNull(o.DeletedAt),
+		Metadata: o.Metadata, Seller: o.Seller, DisabledAt: web.TimeOrNull(o.DisabledAt),
+	}
 	if o.Overrides != "" {
 		shown.Overrides = new(owner.ShowOverrides(names, o.Overrides, time.Time{}))
 	}

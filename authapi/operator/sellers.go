@@ -14,7 +14,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Sellers carries out the operators' commands about sellers, overrides and owners. It is safe for concurrent use.
+// Sellers carries out the operators' commands about sellers, overrides, owners and suspensions. It is safe for concurrent use.
 type Sellers struct {
 	service *Service
 	owners  *owner.Service

@@ -144,6 +144,8 @@ func (s *Service) keySubject(k *state.APIKey) (policy.Subject, error) {
 		switch k.DisabledBy {
 		case state.ByOwner:
 			out.Note = noteOwnerDisabled
+		case state.ByDisabledOrganization:
+			out.Note = noteOrganizationDisabled(org)
 		case state.ByUser:
 			out.Note = noteUserDisabled(makers.UserID, org)
 		default:
@@ -155,6 +157,10 @@ func (s *Service) keySubject(k *state.APIKey) (policy.Subject, error) {
 }
 
 const noteOwnerDisabled = "the owner is disabled, so every request with its keys gets a 403"
+
+func noteOrganizationDisabled(org *state.Organization) string {
+	return "the organization is disabled, so its keys and sessions get a 403 until an operator runs `sluice org enable " + org.ID + "`"
+}
 
 func noteUserDisabled(userID string, org *state.Organization) string {
 	note := "the key descends from the disabled user " + userID + ", so every request with it gets a 401"
@@ -200,7 +206,10 @@ func OwnerSubject(s *Service, organizationID, owner string) (policy.Subject, err
 		return policy.Subject{}, err
 	}
 	out := policy.Subject{Kind: cluster.KindOwner, ID: owner, OrganizationID: org.ID}
-	if a.Owner != nil && a.Owner.Disabled {
+	switch {
+	case org.DisabledAt != 0:
+		out.Note, out.Rejected = noteOrganizationDisabled(org), true
+	case a.Owner != nil && a.Owner.Disabled:
 		out.Note, out.Rejected = noteOwnerDisabled, true
 	}
 	return s.settings.Live().ExplainOwner(s.limits, out, a, owner)
@@ -219,6 +228,9 @@ func (s *Service) userSubject(id string) (policy.Subject, error) {
 	if err != nil {
 		return policy.Subject{}, err
 	}
+	if !out.Rejected && org != nil && org.DisabledAt != 0 { // sessions in other organizations still pass
+		out.Note = "in the user's personal organization: " + noteOrganizationDisabled(org)
+	}
 	return s.settings.Live().ExplainUser(s.limits, out, s.state, user, policy.Account{Organization: org, Now: s.clock()})
 }
 
@@ -228,8 +240,11 @@ func (s *Service) organizationSubject(id string) (policy.Subject, error) {
 		return policy.Subject{}, err
 	}
 	out := policy.Subject{Kind: cluster.KindOrganization, ID: org.ID, OrganizationID: org.ID}
-	if org.DeletedAt != 0 {
+	switch {
+	case org.DeletedAt != 0:
 		out.Note = "the organization is deleted"
+	case org.DisabledAt != 0:
+		out.Note, out.Rejected = noteOrganizationDisabled(org), true
 	}
 	return s.settings.Live().ExplainOrganization(s.limits, out, policy.Account{Organization: org, Now: s.clock()})
 }

@@ -181,8 +181,13 @@ func (s *Service) stillReads(p *credential.Principal, keyHash [32]byte, from net
 	if err != nil {
 		return err
 	}
+	ownDisabled, err := cluster.OrganizationDisabled(s.state, p.OrganizationID)
+	if err != nil {
+		return err
+	}
 	user, err := s.state.User(p.UserID)
-	holds := o != nil && o.DeletedAt == 0 && session != nil && session.EndedAt == 0 && session.ExpiresAt > s.clock().UnixMilli() &&
+	open := o != nil && o.DeletedAt == 0 && o.DisabledAt == 0 && !ownDisabled
+	holds := open && session != nil && session.EndedAt == 0 && session.ExpiresAt > s.clock().UnixMilli() &&
 		user != nil && user.DeletedAt == 0 && user.DisabledAt == 0 && member != nil && slices.Contains(matrix[op].Roles, member.Role)
 	return orEnded(holds, err)
 }

@@ -332,6 +332,9 @@ func (s *Service) handleAcceptInvitation(c *edge.Call) error {
 		return err
 	}
 	i := &open[0]
+	if disabled, err := cluster.OrganizationDisabled(s.state, i.OrganizationID); disabled || err != nil {
+		return cmp.Or(err, errDisabled())
+	}
 	m := state.Membership{OrganizationID: i.OrganizationID, UserID: c.Principal.UserID, Role: i.Role, CreatedAt: c.Now.UnixMilli()}
 	event := c.Event("member.added", m.OrganizationID, cluster.KindUser, m.UserID, "role", m.Role, "invited_by", i.By.UserID+i.By.KeyID)
 	ctx, cancel := c.Context()

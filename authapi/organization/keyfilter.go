@@ -61,7 +61,7 @@ func ReadKeyFilter(set *policy.Set, query func(name string) string) (f KeyFilter
 		return new(text == "true")
 	}
 	f.expired, f.enabled, f.disabledBy = truth("expired"), truth("enabled"), query("disabled_by")
-	add(f.disabledBy != "" && !web.PlainID(f.disabledBy), "disabled_by", `must be "organization", "operator", "owner", "user", "leak" or the id of a key`)
+	add(f.disabledBy != "" && !web.PlainID(f.disabledBy), "disabled_by", `must be "organization", "operator", "owner", "user", "disabled_organization", "leak" or the id of a key`)
 	f.owner, f.prefix, f.metadata = query("owner"), query("prefix"), metadataFilter(query("metadata"))
 	add(f.owner != "" && CheckOwner(f.owner) != "", "owner", CheckOwner(f.owner))
 	add(len(f.prefix) > MaxPrefix, "prefix", "must be only the beginning of a key, at most 32 characters: a whole key must not appear in a URL")

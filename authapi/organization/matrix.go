@@ -98,7 +98,7 @@ func (a Access) Organization() *state.Organization { return a.org }
 func (a Access) Administers() bool { return slices.Contains(policy.RolesAdmin, a.role) }
 
 // Allow checks that the caller may do op in an organization. It returns a 404 if the caller does not belong to the
-// organization, whether it exists or not. It returns a 403 if the caller lacks the role or the scope, or if a key's token
+// organization, whether it exists or not. It returns a 403 if the organization is disabled, if the caller lacks the role or the scope, or if a key's token
 // asks to change keys or members: such a change would outlast the token.
 func (s *Service) Allow(c *edge.Call, op Operation, organizationID string) (Access, error) {
 	a, err := s.access(c, organizationID)
@@ -161,8 +161,13 @@ func (s *Service) access(c *edge.Call, organizationID string) (Access, error) {
 	if a.org == nil || a.org.DeletedAt != 0 {
 		return Access{}, web.NotFound()
 	}
+	if a.org.DisabledAt != 0 {
+		return Access{}, errDisabled()
+	}
 	return a, nil
 }
+
+func errDisabled() error { return credential.Suspended("the organization") }
 
 // Actor describes the caller for the state machine's check of op. A user needs one of the operation's roles. A key needs the
 // operation's scope and all scopes in more.

@@ -15,21 +15,22 @@ import (
 
 // Body is an organization as its members see it.
 type Body struct {
-	ID        string         `json:"id"`
-	Name      string         `json:"name"`
-	Personal  bool           `json:"personal"`
-	Plan      *string        `json:"plan"`
-	Role      *string        `json:"role"` // the caller's; null for a key
-	CreatedAt string         `json:"created_at"`
-	Metadata  state.Metadata `json:"metadata"`
-	Seller    bool           `json:"seller"`
+	ID         string         `json:"id"`
+	Name       string         `json:"name"`
+	Personal   bool           `json:"personal"`
+	Plan       *string        `json:"plan"`
+	Role       *string        `json:"role"` // the caller's; null for a key
+	CreatedAt  string         `json:"created_at"`
+	Metadata   state.Metadata `json:"metadata"`
+	Seller     bool           `json:"seller"`
+	DisabledAt *string        `json:"disabled_at"`
 }
 
 // NewBody returns an organization as the API shows it to a caller with this role; "" for a key.
 func NewBody(o *state.Organization, role string) *Body {
 	return &Body{
 		ID: o.ID, Name: o.Name, Personal: o.Personal, Plan: web.TextOrNull(o.Plan), Role: web.TextOrNull(role), CreatedAt: web.FormatTime(o.CreatedAt),
-		Metadata: o.Metadata, Seller: o.Seller,
+		Metadata: o.Metadata, Seller: o.Seller, DisabledAt: web.TimeOrNull(o.DisabledAt),
 	}
 }
 

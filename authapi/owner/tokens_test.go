@@ -86,3 +86,20 @@ func TestIssuersToken_SpendsItsOwnersCredits(t *testing.T) {
 	apitest.WantFields(t, s.VerifyKey(other, object{"credential": token}), object{"code": "invalid_credential", "owner": nil})
 	apitest.WantFields(t, s.Introspect(other, token).Object(t), object{"active": false})
 }
+
+func TestIssuersToken_EndsWithItsSeller(t *testing.T) {
+	t.Parallel()
+	s, i := openTokenShop(t)
+	s.PutKey(func(k *state.APIKey) { k.Owner = "acme" })
+	token, sellers := i.Token(nil), s.Server.Sellers()
+	s.Want(s.VerifyBearer(token), 200, "")
+	if _, err := sellers.DisableOrganization(t.Context(), apitest.Operator, "org_1", false, ""); err != nil {
+		t.Fatal(err)
+	}
+	s.Want(s.VerifyBearer(token), 403, "owner_disabled")
+	s.Want(s.Send("GET", "/api/v1/auth/usage", token, nil), 403, "owner_disabled")
+	if _, err := sellers.EnableOrganization(t.Context(), apitest.Operator, "org_1", ""); err != nil {
+		t.Fatal(err)
+	}
+	s.Want(s.VerifyBearer(token), 200, "")
+}

@@ -41,6 +41,12 @@ func ownerRoutes(api *authapi.Server) []adminhttp.Route {
 			}
 			return api.Sellers().SetOverrides(r.Context(), adminhttp.Operator(r), r.PathValue("organization"), in.Overrides, in.Note)
 		}),
+		adminhttp.JSON(adminapi.DisableOrganization, func(r *http.Request, in adminapi.SuspensionRequest) (operator.Suspension, error) {
+			return api.Sellers().DisableOrganization(r.Context(), adminhttp.Operator(r), r.PathValue("organization"), in.DryRun, in.Note)
+		}),
+		adminhttp.JSON(adminapi.EnableOrganization, func(r *http.Request, in adminapi.NoteRequest) (operator.Organization, error) {
+			return api.Sellers().EnableOrganization(r.Context(), adminhttp.Operator(r), r.PathValue("organization"), in.Note)
+		}),
 		adminhttp.Get(adminapi.ListOwners, func(r *http.Request) (owner.Page, error) {
 			org, query := r.PathValue("organization"), r.URL.Query().Get
 			page, err := api.Sellers().ListOwners(r.Context(), org, query)

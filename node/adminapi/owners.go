@@ -15,6 +15,18 @@ var (
 	DeleteOwner  = post[NoteRequest, struct{}]("/v1/organizations/{organization}/owners/{owner}/delete", Operate)
 )
 
+// The calls that suspend an organization, and end its suspension.
+var (
+	DisableOrganization = post[SuspensionRequest, operator.Suspension]("/v1/organizations/{organization}/disable", Operate)
+	EnableOrganization  = post[NoteRequest, operator.Organization]("/v1/organizations/{organization}/enable", Operate)
+)
+
+// SuspensionRequest is the body of [DisableOrganization].
+type SuspensionRequest struct {
+	DryRun bool `json:"dry_run,omitempty"`
+	NoteRequest
+}
+
 // SellerRequest is the body of [SetSeller].
 type SellerRequest struct {
 	Seller *bool `json:"seller"` // required

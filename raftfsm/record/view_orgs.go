@@ -40,13 +40,18 @@ func (v *View) TokenAuth(sessionID, userID, organizationID string) (auth *state.
 		if found.Role, err = v.facts.role(r, epoch, found.OrganizationID, userID); err != nil {
 			return err
 		}
+		var org state.Organization
+		if _, err := v.facts.organization(r, epoch, found.OrganizationID, &org); err != nil {
+			return err
+		}
+		found.OrganizationDisabled = org.DisabledAt != 0
 		auth = found
 		return nil
 	})
 	return auth, err
 }
 
-// PlannedOrganizations lists those organizations of a user that have a plan, by id. It reads no others.
+// PlannedOrganizations lists those organizations of a user that have a plan and are not disabled, by id. It reads none without a plan.
 func (v *View) PlannedOrganizations(userID string) (orgs []state.Organization, err error) {
 	prefix := UserMember.Pair(userID, "")
 	err = v.read(func(r Reading) error {
@@ -55,7 +60,7 @@ func (v *View) PlannedOrganizations(userID string) (orgs []state.Organization, e
 				return true, nil
 			}
 			org, err := find[state.Organization](r, Org.Key(id))
-			if err == nil && org != nil && org.Plan != "" && org.DeletedAt == 0 {
+			if err == nil && org != nil && org.Plan != "" && org.DeletedAt == 0 && org.DisabledAt == 0 {
 				orgs = append(orgs, *org)
 			}
 			return true, err

@@ -105,3 +105,15 @@ func ownersOnKeys(r Reader, org, after string) (ids []string, last string, err e
 	})
 	return ids, last, err
 }
+
+// HasUndoableKeys reports whether an owner has revoked keys that an operator can still reinstate.
+func (v *View) HasUndoableKeys(organizationID, owner string) (found bool, err error) {
+	prefix := UndoableKey(organizationID, owner, "")
+	err = v.read(func(r Reading) error {
+		return r.Ascend(prefix, prefix, func(_, _ []byte) (bool, error) {
+			found = true
+			return false, nil
+		})
+	})
+	return found, err
+}

@@ -36,6 +36,7 @@ func mayAct(b *batch.Batch, actor state.Actor, org string) (grants *[]string, ok
 	case live == nil:
 	case actor.Operator:
 		return nil, true
+	case live.DisabledAt != 0:
 	case actor.UserID != "" && actor.KeyID == "":
 		if activeUser(b, actor.UserID) == nil {
 			return nil, false

@@ -165,6 +165,7 @@ func reopenOrg(b *batch.Batch, org state.Organization) (done bool) {
 		}
 		saved = *old
 		saved.DeletedAt, saved.Name = 0, cmp.Or(old.Name, org.Name)
+		saved.DisabledAt = cmp.Or(old.DisabledAt, org.DisabledAt)
 		saved.Seller = old.Seller || org.Seller // a seller has to stop being one before it can be deleted
 		if !endingOf(b, at).Alone {             // the deletion of an account drops the overrides
 			saved.Overrides = cmp.Or(old.Overrides, org.Overrides)

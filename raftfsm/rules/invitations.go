@@ -75,6 +75,8 @@ func acceptInvitation(b *batch.Batch, c state.AcceptInvitation) state.Result {
 	switch {
 	case i == nil:
 		return batch.Refuse(state.CodeNotFound)
+	case batch.LoadOrZero[state.Organization](b, record.Org.Key(org)).DisabledAt != 0: // even if an operator has sent the invitation
+		return batch.Refuse(state.CodeForbidden)
 	case i.Role != c.Membership.Role:
 		return batch.Refuse(state.CodeConflict)
 	// Adding or removing a member cannot end the invitation for that user's address: the organization would learn whose address it is.

@@ -40,6 +40,15 @@ func setOrgTerms(b *batch.Batch, c state.SetOrgTerms) state.Result {
 	if len(org.Overrides) > maxOverrides {
 		return batch.Refuse(state.CodeInvalid)
 	}
+	switch {
+	case c.Disabled == nil:
+	case !*c.Disabled:
+		org.DisabledAt = 0
+	case org.ID == state.DefaultOrgID:
+		return batch.Refuse(state.CodeConflict)
+	default:
+		org.DisabledAt = cmp.Or(org.DisabledAt, max(b.At.Time, 1))
+	}
 	if *org != before {
 		b.Store(record.Org.Key(org.ID), org)
 		touchPlan(b, org.ID)

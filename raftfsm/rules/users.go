@@ -76,6 +76,8 @@ func leaveAll(b *batch.Batch, user *state.User, at int64, byOperator bool) (coun
 		dropMembership(b, id, user.ID)
 		switch {
 		case own.Role != state.RoleOwner && b.Level() >= state.Level7: // the operators' organizations outlive their last member
+		case len(list) == 1 && org.DisabledAt != 0 && !byOperator:
+			return 0, state.CodeConflict
 		case len(list) == 1, byOperator && org.Personal:
 			if org.Personal {
 				org.Name = "" // it was the user's own

@@ -79,7 +79,8 @@ type SetPlan struct {
 // and names go, and so do the organizations of which it was the only member. Its record stays, without anything personal.
 // Result.Count says how many organizations went. Refused with CodeNotFound (gone or disabled), CodeConflict (the hash is
 // no longer PasswordHash), CodeLastOwner (the only owner of an organization with other members) or CodeMembershipLimit
-// (too much for one entry: leave some organizations first).
+// (too much for one entry: leave some organizations first). It is also refused with CodeConflict if it would end a seller or,
+// unless Operator is set, a disabled organization.
 type DeleteUser struct {
 	UserID       string       `cbor:"1,keyasint"`
 	PasswordHash string       `cbor:"2,keyasint"` // the one that was checked; "" for an account without a password

@@ -49,12 +49,14 @@ type DeleteOwner struct {
 // OutcomeMore means that a command has done only one step of its work. The command says what does the rest.
 const OutcomeMore = "more"
 
-// SetOrgTerms changes the fields of an organization that are set. Only operators propose it. Refused with CodeNotFound.
+// SetOrgTerms changes the fields of an organization that are set. Only operators propose it. Refused with CodeNotFound, or with
+// CodeConflict if it would disable the default organization.
 type SetOrgTerms struct {
 	OrganizationID string       `cbor:"1,keyasint"`
 	Seller         *bool        `cbor:"2,keyasint"`
 	Overrides      *Overrides   `cbor:"3,keyasint"`
 	Audit          []AuditEvent `cbor:"4,keyasint"`
+	Disabled       *bool        `cbor:"130,keyasint,omitempty" level:"13"`
 }
 
 func (UpdateOwner) CommandType() uint16  { return TypeUpdateOwner }

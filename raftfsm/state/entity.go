@@ -106,6 +106,8 @@ type Organization struct {
 	Owners int64 `cbor:"52,keyasint,omitempty" level:"5"`
 	// CountsFor takes the place of CreatedBy in [Organization.Tenant]. The rules decide it.
 	CountsFor string `cbor:"90,keyasint,omitempty" level:"7"`
+	// DisabledAt is when an operator suspended the organization, or 0. Its credentials are then refused, and only operators change it.
+	DisabledAt int64 `cbor:"130,keyasint,omitempty" level:"13"`
 }
 
 // Roles of a member, strongest first.
@@ -220,6 +222,8 @@ type TokenAuth struct {
 	OrganizationID string
 	Role           string // the user's role in that organization; "" for a non-member
 	Chosen         bool   // that organization is not the user's personal one
+	// OrganizationDisabled is true if that organization has [Organization.DisabledAt].
+	OrganizationDisabled bool
 }
 
 // MaxKeyChain is the longest chain of keys in which each made the next, the last one included.

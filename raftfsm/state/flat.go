@@ -265,6 +265,8 @@ func (o *Organization) read(r *flatReader, field uint64) {
 		o.Owners = r.int()
 	case 90:
 		o.CountsFor = r.string()
+	case 130:
+		o.DisabledAt = r.int()
 	default:
 		r.failed = true
 	}

@@ -14,6 +14,9 @@ const (
 const (
 	ByOwner = "owner" // the key's owner is disabled
 	ByUser  = "user"  // the user from whom the key descends is disabled
+	// ByDisabledOrganization means that an operator has disabled the key's organization. With [ByOrganization], the organization has
+	// disabled the key.
+	ByDisabledOrganization = "disabled_organization"
 )
 
 // Resolve returns the state of the key at a time in Unix milliseconds. Requests, rules and lists all ask this function whether a
@@ -29,6 +32,8 @@ func (a *KeyAuth) Resolve(now int64) string {
 		k.DisabledBy = cmp.Or(k.DisabledBy, k.CreatedBy)
 	case a.Disabled:
 		k.DisabledBy = cmp.Or(k.DisabledBy, ByUser)
+	case a.Organization.DisabledAt != 0:
+		k.DisabledBy = cmp.Or(k.DisabledBy, ByDisabledOrganization)
 	case a.Owner != nil && a.Owner.Disabled:
 		k.DisabledBy = cmp.Or(k.DisabledBy, ByOwner)
 	}

@@ -136,6 +136,7 @@ const (
 	Level12 = 12
 
 	// Level13 is the level of 0.13.0.
+	//   - An operator can disable an organization.
 	Level13 = 13
 )
 

@@ -137,6 +137,35 @@ const steps = {
     await operator.change('Reset password');
     await operator.row('Keys that still work', 'Backend').waitFor();
     await operator.row('Keys that still work', 'Personal').waitFor();
+    await operator.press('Done');
+  },
+
+  async 'the operator suspends a customer who signed up, and enables the customer again'() {
+    const customer = await create('auth/register', '', { username: 'dora', email: 'dora@example.com', password });
+    const { key } = await create('api-keys', customer.token, { name: 'Shop', organization_id: customer.organization.id });
+    await goTo(`organizations/${customer.organization.id}`);
+    await operator.begin('Disable');
+    await operator.see('its keys (1)');
+    assert.match(await operator.copy('The same in a shell'), /sluice org disable org_/);
+    await operator.inspect('organization-disable');
+    await operator.send('Disable');
+    await operator.see('a member can get in again');
+    await operator.press('Done');
+    assert.equal(await statusOf(key), 403);
+
+    const dora = await Visitor.open(browser, `${cluster.users[0]}/console/`);
+    await dora.fill({ 'User name or e-mail': 'dora', Password: password });
+    await dora.send('Sign in');
+    await dora.see('This organization is suspended');
+    await dora.inspect('organization-suspended');
+    await cluster.shell('sluice member add default dora --role admin');
+    await dora.page.reload();
+    await dora.visit('Keys');
+    await dora.see('Backend');
+    assert.deepEqual(dora.faults, []);
+
+    await operator.change('Enable');
+    assert.equal(await statusOf(key), 200);
   },
 };
 

@@ -54,6 +54,10 @@ const content = component((/** @type {Place} */ at) => {
   const entry = entryOf(at);
   if (crash) return [heading('This page failed'), card('', empty(String(crash), 'Reload the page. The nodes may have been upgraded.'))];
   if (!isOperator() && !roleIn()) return [heading('Not your organization'), card('', empty('You are not a member', 'Ask an admin to add you, or choose one of your organizations.'))];
+  const aboutUser = at.page === 'account' || (at.page === 'organizations' && !at.id);
+  if (!aboutUser && account.get()?.organizations.find((o) => o.id === organizationID())?.disabled_at) {
+    return [heading('Suspended'), card('', empty('This organization is suspended', 'Its keys do not work. Ask the provider of this API.'))];
+  }
   if (!entry) return [heading('No such page'), card('', empty('There is no such page for your role', 'Choose a page from the menu.'))];
   return ((at.id && entry.one) || entry.all)({ ...at });
 });

@@ -20,6 +20,13 @@ import (
 type ownerState struct {
 	record *state.Owner // nil if it has none, or is deleted
 	keys   int          // 0, 1, or 2 for more
+	// revokedKeys is true if it has only revoked keys, which can still be reinstated. The state lists no other revoked keys by their owner.
+	revokedKeys bool
+}
+
+// undoableKeys is an optional part of a cluster.State.
+type undoableKeys interface {
+	HasUndoableKeys(organizationID, owner string) (bool, error)
 }
 
 func (c *comparison) readOwner(org, id string) (o ownerState, ok bool) {
@@ -36,6 +43,9 @@ func (c *comparison) readOwner(org, id string) (o ownerState, ok bool) {
 	}
 	keys, err := records.KeysOfOwner(org, id, "", 2)
 	o.keys = len(keys)
+	if index, ok := c.from.(undoableKeys); ok && o.keys == 0 && err == nil {
+		o.revokedKeys, err = index.HasUndoableKeys(org, id)
+	}
 	return o, err == nil
 }
 
@@ -61,8 +71,11 @@ func (c *comparison) ofOwner(orgID, id string) func() {
 		if !ok {
 			return
 		}
-		if before.keys == 0 {
-			c.warnOfNoKeys(org, id, before.record == nil && after.record != nil)
+		switch {
+		case before.keys == 0:
+			c.warnOfNoKeys(org, id, before, after)
+		case id == org.ID:
+			c.warn(id, "only the keys that name this owner are affected: %s", toSuspend(id))
 		}
 		if after.record != nil {
 			c.compareOwners(org, id, before.record, after.record)
@@ -70,16 +83,35 @@ func (c *comparison) ofOwner(orgID, id string) func() {
 	}
 }
 
-func (c *comparison) warnOfNoKeys(org *state.Organization, id string, created bool) {
+func (c *comparison) warnOfNoKeys(org *state.Organization, id string, before, after ownerState) {
 	where := "the organization " + nameOf(org)
 	if org.Personal {
 		where = "the personal organization " + org.ID
 	}
-	what := "this owner has no keys in " + where
-	if created {
+	what, cure := "this owner has no keys in "+where, "if you meant a customer who has keys, check the id and the organization with `sluice owner list`"
+	switch {
+	case c.namesOrganization(org, id):
+		what, cure = "this is the id of an organization, and no key in "+where+" names it as its owner", toSuspend(id)
+	case before.revokedKeys:
+		c.warn(id, "all keys of this owner in %s were already revoked, so no working key is affected", where)
+		return
+	case before.record == nil && after.record != nil:
 		what = "this owner is new in " + where + ", and has no keys"
 	}
-	c.warn(id, "%s, so no key is affected: if you meant a customer who has keys, check the id and the organization with `sluice owner list`", what)
+	c.warn(id, "%s, so no key is affected: %s", what, cure)
+}
+
+// namesOrganization reports whether the id of an owner in org is that of an organization. Only operators learn that of other organizations.
+func (c *comparison) namesOrganization(org *state.Organization, id string) bool {
+	if id == org.ID || c.caller != nil || !web.PlainID(id) {
+		return id == org.ID
+	}
+	other, _ := c.from.Organization(id) // an error only loses the hint
+	return other != nil
+}
+
+func toSuspend(org string) string {
+	return "to suspend the organization, an operator runs `sluice org disable " + org + "`, and `sluice org enable` undoes that"
 }
 
 func (c *comparison) compareOwners(org *state.Organization, id string, old, changed *state.Owner) {

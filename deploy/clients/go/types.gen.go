@@ -26,7 +26,7 @@ type APIKey struct {
 	// Descendants How many keys stop working if this one is revoked, because they descend from it.
 	Descendants int64 `json:"descendants"`
 
-	// DisabledBy `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who created the key is disabled. It is `leak` if an earlier secret of the key was reported as leaked.
+	// DisabledBy `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, `disabled_organization` while its organization is, and `user` while the user who created the key is disabled. It is `leak` if an earlier secret of the key was reported as leaked.
 	DisabledBy string `json:"disabled_by"`
 
 	// EffectiveLimits The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply in addition to these.
@@ -815,7 +815,7 @@ type NewAPIKey struct {
 	// Descendants How many keys stop working if this one is revoked, because they descend from it.
 	Descendants int64 `json:"descendants"`
 
-	// DisabledBy `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who created the key is disabled. It is `leak` if an earlier secret of the key was reported as leaked.
+	// DisabledBy `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, `disabled_organization` while its organization is, and `user` while the user who created the key is disabled. It is `leak` if an earlier secret of the key was reported as leaked.
 	DisabledBy string `json:"disabled_by"`
 
 	// EffectiveLimits The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply in addition to these.

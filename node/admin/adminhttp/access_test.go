@@ -37,6 +37,8 @@ var adminRoles = map[string]adminapi.Role{
 	"GET /openapi.json": adminapi.Open,
 
 	"POST /v1/organizations/{organization}/seller":                adminapi.Operate,
+	"POST /v1/organizations/{organization}/disable":               adminapi.Operate,
+	"POST /v1/organizations/{organization}/enable":                adminapi.Operate,
 	"POST /v1/organizations/{organization}/overrides":             adminapi.Operate,
 	"GET /v1/organizations/{organization}/owners":                 adminapi.Read,
 	"GET /v1/organizations/{organization}/owners/{owner}":         adminapi.Read,

@@ -160,6 +160,8 @@ interface OtherCalls {
   'POST /v1/organizations/{id}/members/{user_id}/remove': unknown;
   'POST /v1/organizations/{id}/plan': unknown;
   'POST /v1/organizations/{id}/seller': unknown;
+  'POST /v1/organizations/{id}/disable': { stops: { detail: string } };
+  'POST /v1/organizations/{id}/enable': unknown;
   'GET /v1/organizations/{id}/owners': Schemas['OwnerPage'];
   'GET /v1/organizations/{id}/owners/{owner}': Owner;
   'POST /v1/organizations/{id}/owners/{owner}': Owner;

@@ -311,7 +311,7 @@ const disabledUser = component((/** @type {{k: Key}} */ { k }) => {
 });
 
 /** A disabled owner or user stops a key, but leaves its own switch on. @param {Key} k */
-const switchedOn = (k) => k.enabled || k.disabled_by === 'owner' || k.disabled_by === 'user';
+const switchedOn = (k) => k.enabled || ['owner', 'user', 'disabled_organization'].includes(k.disabled_by ?? '');
 
 /** @param {Key} k */
 function toggle(k) {

@@ -3,10 +3,10 @@
 import { admin, api, isOperator, session } from '../api.js';
 import { change } from '../change.js';
 import { day, flag, shell } from '../format.js';
-import { loadOrganization, named } from '../names.js';
+import { defaultOrganization, loadOrganization, named } from '../names.js';
 import { filters } from '../secret.js';
 import { go, href, useData, useList } from '../state.js';
-import { button, card, code, component, empty, facts, field, fields, heading, link, loaded, note, pages, row, small, tag, time } from '../view.js';
+import { button, card, code, component, empty, facts, field, fields, heading, link, loaded, note, pages, prose, row, small, tag, time } from '../view.js';
 import { account, mayInspect, mayManage, mayOperate, roleIn } from '../viewer.js';
 import { senderOf } from './invited.js';
 import { usage } from './usage.js';
@@ -23,7 +23,7 @@ export const organizations = component((/** @type {Place} */ { query: { search }
     heading('Organizations', !isOperator() && button('New organization', create, { look: 'primary' })),
     isOperator() && filters(field({ label: 'Search', placeholder: 'part of a name or id', name: 'search', value: search })),
     card('', pages('Organizations', list, empty('No organization matches', 'Try a shorter part of the name.'), [
-      ['Name', 8, (o) => [named(o.id, o.name), ' ', o.personal && tag('personal'), ' ', o.seller && tag('seller', 'good'), small(o.id)], 'wide'],
+      ['Name', 8, (o) => [named(o.id, o.name), ' ', o.personal && tag('personal'), ' ', o.seller && tag('seller', 'good'), ' ', o.disabled_at && tag('disabled', 'bad'), small(o.id)], 'wide'],
       !isOperator() && ['Your role', 2, (o) => o.role],
       ['Plan', 2, (o) => o.plan ?? 'none'],
       ['Created', 2, (o) => time(o.created_at, day)],
@@ -87,11 +87,13 @@ export const organization = component((/** @type {Place} */ { id }) => {
     heading(o?.name ?? 'Organization', mayInspect(id) && Object.entries({ Overview: '', Owners: 'owners', Keys: 'keys', Audit: 'audit' }).map(([name, page]) => link(name, href(page, { org: id }), 'button')), o && !o.deleted_at && [
       mayOperate() && button('Set plan', () => setPlan(o)),
       mayOperate() && !o.seller && button('Make a seller', () => makeSeller(o)),
+      mayOperate() && o.disabled_at && button('Enable', () => enable(o)),
+      mayOperate() && !o.disabled_at && id !== defaultOrganization && button('Disable', () => disable(o), { look: 'bad' }),
       manages && button('Rename', () => rename(o)),
       roleIn(id) === 'owner' && !o.personal && button('Delete', () => remove(o), { look: 'bad' }),
     ]),
     loaded(state, (o) => [
-      card('', facts({ Id: code(id), Plan: o.plan ?? 'none', Seller: o.seller ? 'yes' : 'no', 'Your role': o.role, Created: time(o.created_at), Deleted: o.deleted_at && time(o.deleted_at) })),
+      card('', facts({ Id: code(id), Plan: o.plan ?? 'none', Seller: o.seller ? 'yes' : 'no', 'Your role': o.role, Created: time(o.created_at), Disabled: o.disabled_at && time(o.disabled_at), Deleted: o.deleted_at && time(o.deleted_at) })),
       isOperator() && usage({ org: id }),
       card('Members', pages('Members', members, empty('No members', 'The audit log shows when they left.'), [
         ['User', 4, (m) => [named(m.user_id, m.username), small(m.invited_email && `invited as ${m.invited_email}`)]],
@@ -179,6 +181,29 @@ const remove = ({ id, name }) => change({
     go(href('organizations'));
     return 'The organization was deleted.';
   },
+});
+
+/** What a suspension of the organization would stop. */
+const stops = component((/** @type {{id: string}} */ { id }) => {
+  const preview = useData(() => admin('POST /v1/organizations/{id}/disable', { path: { id }, body: { dry_run: true } }).send(), id);
+  return loaded(preview, ({ stops }) => note(prose(stops.detail), 'warn'));
+});
+
+/** @param {Organization} o */
+const disable = ({ id, name, seller }) => change({
+  title: `Disable “${name}”`, action: 'Disable', danger: true, confirm: seller ? name : undefined,
+  body: [stops({ id }), field({ label: 'Reason, for the audit log', name: 'note' })],
+  call: ({ note }) => admin('POST /v1/organizations/{id}/disable', { path: { id }, body: { note } }),
+  command: (v) => shell('sluice', 'org', 'disable', id, flag('note', v.note)),
+  done: () => 'The organization is disabled.',
+});
+
+/** @param {Organization} o */
+const enable = ({ id, name }) => change({
+  title: `Enable “${name}”`, action: 'Enable', effect: 'Its keys and sessions work again.', body: field({ label: 'Reason, for the audit log', name: 'note' }),
+  call: ({ note }) => admin('POST /v1/organizations/{id}/enable', { path: { id }, body: { note } }),
+  command: (v) => shell('sluice', 'org', 'enable', id, flag('note', v.note)),
+  done: () => 'The organization is enabled.',
 });
 
 /** @param {Organization} o */

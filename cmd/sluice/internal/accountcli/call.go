@@ -75,6 +75,13 @@ func showList[T any](ctx context.Context, at call, list adminclient.Target, quer
 
 // remove sends a request that removes the thing with this id. It then prints the id, followed by outcome.
 func (at call) remove(ctx context.Context, to adminclient.Target, note, id, outcome string) error {
+	if err := at.sendRemoval(ctx, to, note); err != nil {
+		return err
+	}
+	return at.printRemoved(id, outcome)
+}
+
+func (at call) sendRemoval(ctx context.Context, to adminclient.Target, note string) error {
 	if err := at.CheckNote(note); err != nil {
 		return err
 	}
@@ -82,9 +89,10 @@ func (at call) remove(ctx context.Context, to adminclient.Target, note, id, outc
 	if !at.Public {
 		body = adminapi.NoteRequest{Note: note}
 	}
-	if err := at.Do(ctx, to, nil, body, nil); err != nil {
-		return err
-	}
+	return at.Do(ctx, to, nil, body, nil)
+}
+
+func (at call) printRemoved(id, outcome string) error {
 	return at.flags.Print(at.env, map[string]string{"id": id}, func(w io.Writer) error {
 		_, err := fmt.Fprintln(w, id+outcome)
 		return err

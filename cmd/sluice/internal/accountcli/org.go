@@ -23,6 +23,8 @@ type OrgCommand struct {
 	Rename       orgRenameCommand    `cmd:"" help:"Rename an organization."`
 	Transfer     orgTransferCommand  `cmd:"" help:"Make another member an owner, and yourself an admin. An operator makes any user the only owner."`
 	Delete       orgDeleteCommand    `cmd:"" help:"Delete an organization. Its keys stop working. If an operator deletes it, its data is erased within the hour. Requires --yes."`
+	Disable      orgDisableCommand   `cmd:"" help:"Suspend an organization: its keys and sessions are refused, and only operators can change it. Nothing is revoked."`
+	Enable       orgEnableCommand    `cmd:"" help:"End an organization's suspension."`
 	SetPlan      orgPlanCommand      `cmd:"" help:"Set or remove an organization's plan."`
 	SetSeller    orgSellerCommand    `cmd:"" help:"Let an organization give plans, overrides and billing days to the owners of its keys. Its members then pass routes that need scopes, and can name any owner."`
 	SetOverrides orgOverridesCommand `cmd:"" help:"Replace the limits of some policies for one organization."`
@@ -67,6 +69,9 @@ func writeOrg(w io.Writer, o *operator.Organization) error {
 	}
 	if o.Overrides != nil {
 		kind += ", overrides " + owner.DescribeOverrides(*o.Overrides)
+	}
+	if o.DisabledAt != nil {
+		kind += ", disabled since " + *o.DisabledAt
 	}
 	if o.DeletedAt != nil {
 		kind += ", deleted since " + *o.DeletedAt

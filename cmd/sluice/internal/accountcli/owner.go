@@ -58,8 +58,12 @@ type ownerArguments struct {
 // resolve takes a single argument for the owner, and checks the owner's id.
 func (o *ownerArguments) resolve() error {
 	if o.Owner == nil {
-		if o.Organization == nil || strings.HasPrefix(*o.Organization, "org_") {
-			return shell.Usagef("the owner is missing: give OWNER, or ORGANIZATION OWNER")
+		const missing = "the owner is missing: give OWNER, or ORGANIZATION OWNER"
+		if o.Organization == nil {
+			return shell.Usagef(missing)
+		}
+		if hint := organizationHint(*o.Organization); hint != "" {
+			return shell.Usagef("%s%s", missing, hint)
 		}
 		o.Organization, o.Owner = nil, o.Organization
 	}
@@ -67,6 +71,14 @@ func (o *ownerArguments) resolve() error {
 		return shell.Usagef("the owner %s", wrong)
 	}
 	return nil
+}
+
+// organizationHint returns the end of a message about an owner whose id looks like an organization's, and otherwise "".
+func organizationHint(id string) string {
+	if !strings.HasPrefix(id, "org_") {
+		return ""
+	}
+	return "; to suspend the organization, an operator runs `sluice org disable " + id + "`, and `sluice org enable` undoes that"
 }
 
 type ownerListCommand struct {
@@ -222,21 +234,25 @@ func (c *ownerSetCommand) Run(ctx context.Context, env shell.Env) error {
 		if err := show(ctx, at, to, in, writeOwner); err != nil {
 			return err
 		}
-		at.warnIfNoKeys(ctx, *c.Owner)
+		if !at.HasWarned() && at.userFindsNoKeys(ctx, *c.Owner) {
+			at.warnOfNoKeys(*c.Owner)
+		}
 		return nil
 	})
 }
 
-// warnIfNoKeys warns a signed-in user of a change that has reached no key, because a node warns only operators and sellers.
-func (at call) warnIfNoKeys(ctx context.Context, id string) {
-	if !at.Public || at.Key != "" || at.HasWarned() {
-		return
+// userFindsNoKeys reports whether the caller is a signed-in user, and the owner has no keys. A node says that only to operators and sellers.
+func (at call) userFindsNoKeys(ctx context.Context, id string) bool {
+	if !at.Public || at.Key != "" {
+		return false
 	}
 	var page operator.Page[struct{}]
 	err := at.Do(ctx, publicListKeys, url.Values{"organization_id": {at.org}, "owner": {id}, "limit": {"1"}}, nil, &page)
-	if err == nil && len(page.Data) == 0 && page.NextCursor == nil {
-		at.Warn(fmt.Sprintf("%s: this owner has no keys in the organization %s, so no key is affected", id, at.org))
-	}
+	return err == nil && len(page.Data) == 0 && page.NextCursor == nil
+}
+
+func (at call) warnOfNoKeys(id string) {
+	at.Warn(fmt.Sprintf("%s: this owner has no keys in the organization %s, so no key is affected%s", id, at.org, organizationHint(id)))
 }
 
 type ownerDeleteCommand struct {
@@ -258,7 +274,17 @@ func (c *ownerDeleteCommand) Run(ctx context.Context, env shell.Env) error {
 		if err := at.Confirm(ctx, fmt.Sprintf("This revokes all keys of the owner %s in %s.\nDelete the owner?", *c.Owner, at.org)); err != nil {
 			return err
 		}
-		if err := at.remove(ctx, to, c.Note, *c.Owner, ": deleted; its keys are revoked"); err != nil {
+		hadNoKeys := at.userFindsNoKeys(ctx, *c.Owner)
+		if err := at.sendRemoval(ctx, to, c.Note); err != nil {
+			return err
+		}
+		if hadNoKeys && !at.HasWarned() {
+			at.warnOfNoKeys(*c.Owner)
+		}
+		if at.HasWarned() { // the warning says that no key was revoked
+			return at.printRemoved(*c.Owner, ": deleted")
+		}
+		if err := at.printRemoved(*c.Owner, ": deleted; its keys are revoked"); err != nil {
 			return err
 		}
 		at.Tell("all keys of the owner %s in %s are revoked", *c.Owner, at.org)

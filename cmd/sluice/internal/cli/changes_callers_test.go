@@ -156,3 +156,23 @@ func TestBlockAPI_NamesTheLongerBlockThatItReplaces(t *testing.T) {
 	defer resp.Body.Close()
 	wantText(t, "the warnings", strings.Join(resp.Header.Values(web.HeaderWarning), "\n"), "192.0.2.7/32 was permanent", "the note of the previous block is gone")
 }
+
+func TestChanges_OwnerCommandsSayWhatHappened(t *testing.T) {
+	t.Parallel()
+	s := openShop(t, startShopNode(t), 0)
+	customer := nodetest.SignUp(t, s.member, "customer")
+	pointer := "sluice org disable " + customer.Org
+	for _, org := range []string{customer.Org, s.expand("ORG")} {
+		_, stderr := s.run("owner set " + org + " " + customer.Org + " --disable")
+		wantText(t, "owner set", stderr, "no key is affected", pointer)
+		stdout, stderr := s.run("owner delete " + org + " " + customer.Org)
+		wantText(t, "owner delete", stderr, "no key is affected", pointer)
+		s.says("owner delete", stdout+stderr, "revoked", false)
+	}
+
+	s.do("key create only --organization ORG --owner lapsed")
+	s.do("key revoke only")
+	_, stderr := s.run(s.expand("owner set ORG lapsed --disable"))
+	wantText(t, "an owner whose key is revoked", stderr, "were already revoked")
+	s.says("an owner whose key is revoked", stderr, "is new", false)
+}

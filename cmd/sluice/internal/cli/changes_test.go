@@ -150,6 +150,8 @@ var changeCases = map[string][]changeCase{
 	"org": {
 		{line: "org create otherNUMBER", named: "+org"},
 		{line: "org rename ORG renamedNUMBER", named: "ORG.Name=renamedNUMBER"},
+		{line: "org disable ORG", named: "ORG.DisabledAt", says: []string{"its keys (4)", "all its customers (1)"}},
+		{first: "org disable ORG", line: "org enable ORG", named: "ORG.DisabledAt=0"},
 		{line: "org set-plan ORG max", named: "ORG.Plan=max", says: []string{"still replace its limits: month=700 until LATER, day=70"}},
 		{line: "org set-plan ORG --none", named: "ORG.Plan=", says: []string{"still replace its limits: month=700"}},
 		{line: "org set-seller ORG --off", named: "ORG.Seller=false", says: []string{"the plans and overrides of these owners no longer apply: acme"}},

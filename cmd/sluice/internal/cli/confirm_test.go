@@ -233,3 +233,32 @@ func TestLevel_RisesForARestoreOnlyWithYes_Long(t *testing.T) {
 	}
 	wantRise(t, m, state.Level7, "POST /v1/restore")
 }
+
+func TestOrgDisable_AsksOnlyForASeller(t *testing.T) {
+	t.Parallel()
+	var changes atomic.Int64
+	address := clitest.Listener(t, func(w http.ResponseWriter, r *http.Request) {
+		if body, _ := io.ReadAll(r.Body); r.Method == http.MethodPost && !strings.Contains(string(body), `"dry_run":true`) {
+			changes.Add(1)
+		}
+		fmt.Fprintf(w, `{"id":"org_1","seller":%t,"stops":{"detail":"all its customers (7)"}}`, strings.Contains(r.URL.Path, "org_seller"))
+	})
+	for _, test := range []struct {
+		line    string
+		typed   io.Reader
+		asks    bool
+		changes int64
+	}{
+		{"org disable org_seller", strings.NewReader("y\n"), true, 1},
+		{"org disable org_seller", strings.NewReader("\n"), true, 0},
+		{"org disable org_seller --yes", strings.NewReader(""), false, 1},
+		{"org disable org_seller", nil, false, 1},
+		{"org disable org_customer", strings.NewReader(""), false, 1},
+	} {
+		stderr, _ := runTyping(t.Context(), address, test.line, test.typed)
+		asked := strings.Contains(stderr, "all its customers (7)") && strings.Contains(stderr, "[y/N]")
+		if got := changes.Swap(0); got != test.changes || asked != test.asks {
+			t.Errorf("%s: made %d changes and said %q, want %d; want a question: %t", test.line, got, stderr, test.changes, test.asks)
+		}
+	}
+}

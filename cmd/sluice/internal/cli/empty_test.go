@@ -88,6 +88,8 @@ var changing = map[string]struct {
 	"org rename":                 {[]string{"org_1 a"}, ""},
 	"org set-overrides":          {[]string{"org_1 month=5", "org_1 --none"}, ""},
 	"org set-plan":               {[]string{"org_1 pro"}, "plan"},
+	"org disable":                {[]string{"org_1"}, ""},
+	"org enable":                 {[]string{"org_1"}, ""},
 	"org set-seller":             {[]string{"org_1"}, ""},
 	"org transfer":               {[]string{"org_1 ada"}, ""},
 	"owner delete":               {[]string{"org_1 acme", "acme"}, ""},

@@ -35,6 +35,7 @@ type harmless struct {
 // previews has the cases of each function that previews a change, or asks before it. They run on a terminal, whose user says no.
 var previews = map[string][]harmless{
 	"accountcli.orgDeleteCommand.Run":             {{"org delete ORG", cli.ExitUsage, "add --yes"}},
+	"accountcli.orgDisableCommand.Run":            {{"org disable SELLER", cli.ExitFailed, "It is a seller"}},
 	"accountcli.ownerDeleteCommand.Run":           {{"owner delete ORG acme", cli.ExitFailed, "Delete the owner?"}},
 	"accountcli.userDeleteCommand.Run":            {{"user delete bob", cli.ExitUsage, "add --yes"}},
 	"accountcli.userDisableCommand.Run":           {{"user disable dee", cli.ExitFailed, "Why do you disable dee?"}},
@@ -76,6 +77,8 @@ var refusals = []harmless{
 	{"member add ORG ada", cli.ExitFailed, "member"},
 	{"member remove ORG ada", cli.ExitFailed, "owner"},
 	{"org delete ORG --yes", cli.ExitFailed, "personal"},
+	{"org disable default", cli.ExitFailed, "cannot be disabled"},
+	{"org enable ORG", cli.ExitDone, "enabled"},
 	{"member add default bob --note LONG", cli.ExitUsage, "note"},
 	{"org rename default Shop --note LONG", cli.ExitUsage, "note"},
 	{"import TAKEN", cli.ExitFailed, "another organization"},
@@ -195,6 +198,7 @@ func newWitness(t *testing.T) *witness {
 	}
 	w.words = map[string]string{
 		"ORG": ada.Org, "KEY": key.ID, "ROTATED": rotated.ID, "SECRET": key.Key, "CLUSTER": status.ClusterID, "LONG": strings.Repeat("n", 2000),
+		"SELLER": dee.Org,
 	}
 	write := func(word, text string) {
 		w.words[word] = filepath.Join(w.dir, strings.ToLower(word))

@@ -70,7 +70,7 @@ export interface components {
             enabled: boolean;
             /** @description Addresses or CIDR networks from which the key works. Empty: all. */
             allowed_networks: string[];
-            /** @description `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who created the key is disabled. It is `leak` if an earlier secret of the key was reported as leaked. */
+            /** @description `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, `disabled_organization` while its organization is, and `user` while the user who created the key is disabled. It is `leak` if an earlier secret of the key was reported as leaked. */
             disabled_by: string | null;
             /** @description `enabled` if the key works. Otherwise the first that applies of `revoked`, `expired` and `disabled`. */
             state: string;
@@ -750,7 +750,7 @@ export interface components {
             enabled: boolean;
             /** @description Addresses or CIDR networks from which the key works. Empty: all. */
             allowed_networks: string[];
-            /** @description `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who created the key is disabled. It is `leak` if an earlier secret of the key was reported as leaked. */
+            /** @description `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, `disabled_organization` while its organization is, and `user` while the user who created the key is disabled. It is `leak` if an earlier secret of the key was reported as leaked. */
             disabled_by: string | null;
             /** @description `enabled` if the key works. Otherwise the first that applies of `revoked`, `expired` and `disabled`. */
             state: string;

@@ -39,7 +39,8 @@ async function listen(key) {
 
 test("closing the client frees its slot, and the subscription pays the route's cost", async () => {
   const { client } = await listen(keys.leaving);
-  await assert.rejects(listen(keys.leaving), /too_many_in_flight|429/);
+  const refused = await fetch(new URL("/mcp", nodes[0]), { method: "POST", headers: { "X-API-Key": keys.leaving } });
+  assert.equal((await refused.json()).code, "too_many_in_flight");
   await client.close();
   await (await eventually(() => listen(keys.leaving))).client.close();
   await eventually(async () => {
