@@ -303,7 +303,7 @@ func TestSelfService_ExplainsItself(t *testing.T) {
 	s := openShop(t, &[]string{"notes:*"}, nil)
 	p := s.Register()
 	key := s.KeyWith(p.Token, p.Org, apitest.Object{"owner": "acme"})
-	wantText(t, s.Send("GET", "/admin", s.staff.Token, nil).Body, "scopes.self_service", "sign in to that organization")
+	wantText(t, s.Send("GET", "/admin", s.staff.Token, nil).Body, "members and keys of a seller", "sign in to that organization", "scopes.self_service")
 	s.Want(s.Send("GET", "/admin", apitest.SecretOf(key), nil), 403, "insufficient_scope")
 	team := s.Team(p)
 	inTeam, _ := s.SpeaksFor(s.LoginFor(p, team), team)
