@@ -116,14 +116,12 @@ func (e *Effect) Warns() bool {
 	return e.Kind == Opens || refuses
 }
 
-// Abridged returns every row that opens something, and at most 20 others. Beside other rows, it leaves out those about requests that
-// stay refused.
+// StaysRefused reports whether the row is about requests that only get another refusal than before.
+func (e *Effect) StaysRefused() bool { return e.Kind == Changes && e.After != nil && !e.After.Admitted }
+
+// Abridged returns every row that opens something, and at most 20 others.
 func Abridged(rows []Effect) []Effect {
 	const most = 20
-	staysRefused := func(e Effect) bool { return e.Kind == Changes && e.After != nil && !e.After.Admitted }
-	if others := slices.DeleteFunc(slices.Clone(rows), staysRefused); len(others) > 0 {
-		rows = others
-	}
 	opens := slices.IndexFunc(rows, func(e Effect) bool { return e.Kind != Opens })
 	if opens < 0 {
 		return rows

@@ -284,8 +284,8 @@ func TestCompare_PathsThatChangeTheirRoute(t *testing.T) {
 	run(t, map[string]change{
 		"moved":        {before: app + reports, after: app + child("/analytics", scoped("events:read")), want: []string{"opens /reports, all…" + lost}},
 		"removed":      {before: app + child("/v1", ""), after: app, want: []string{`changes /v1, all methods: the route is now "app" (was: "r")`}},
-		"made exact":   {before: app + reports, after: app + reports + "exact = true", want: []string{"opens /reports but not /reports (exact)…" + lost}},
-		"given a host": {before: app + reports, after: app + reports + "host = 'a.example'", want: []string{"opens /reports but not a.example/reports…" + lost}},
+		"made exact":   {before: app + reports, after: app + reports + "exact = true", want: []string{"opens /reports except /reports (exact)…" + lost}},
+		"given a host": {before: app + reports, after: app + reports + "host = 'a.example'", want: []string{"opens /reports except a.example/reports…" + lost}},
 		"paid": {
 			before: app + child("/a", "") + credits + "routes = ['r']", after: app + child("/b", "") + credits + "routes = ['r']",
 			want: []string{"opens /a, all…pay NOTHING…keep a route like", `closes /b, all…pay 1 from "credits"`},
@@ -298,7 +298,7 @@ func TestCompare_PathsThatChangeTheirRoute(t *testing.T) {
 		},
 		"renamed":       {before: app + reports, after: app + strings.Replace(reports, "'r'", "'s'", 1), want: []string{`the route is now "s"`}, absent: "opens"},
 		"widened":       {before: app + child("/reports/old", scoped("events:read")), after: app + reports, absent: "opens"},
-		"no route left": {before: app, after: strings.Replace(app, "'/'", "'/app'", 1), want: []string{"closes every path but not /app…404"}, absent: "opens"},
+		"no route left": {before: app, after: strings.Replace(app, "'/'", "'/app'", 1), want: []string{"closes every path except /app…404"}, absent: "opens"},
 		"methods stop": {
 			before: app, after: app + child("/login", "rules = [{ methods = ['POST'], anonymous = true }]"),
 			want: []string{"closes /login, all methods but POST: everybody with a credential now gets 405 (was: admitted), because the route has no rule for the method"},
@@ -338,11 +338,11 @@ func TestCompare_CallersThatDoNotPay(t *testing.T) {
 		"methods":    {before: sold, after: sold + "methods = ['POST']", want: []string{"opens every path, all methods but POST: …pay NOTHING"}},
 		"a new plan": {before: plans + volume, after: "plans.trial.limit = 100\n" + plans + volume, want: []string{`opens…the new plan "trial") pay NOTHING`}},
 		"an issuer": {
-			before: plans + volume, after: plans + volume + ci, want: []string{"opens…tokens of https://ci.example now get in…spend NO quota or balance"},
+			before: plans + volume, after: plans + volume + ci, want: []string{"opens…tokens of https://ci.example now get in…spend no quota or balance"},
 		},
 		"a seller's issuer": {
 			before: plans + volume, after: plans + volume + ci + "seller = 'org_1'\nclaims.owner = 'c'",
-			want: []string{`tokens of https://ci.example without the plan "pro" now get in…NO quota`},
+			want: []string{`tokens of https://ci.example without the plan "pro" now get in…no quota`},
 		},
 		"a new quota": {before: plans + app, after: plans + volume, want: []string{`still…without an owner…NOT counted by "p"`}},
 	})
@@ -394,7 +394,7 @@ func TestTable(t *testing.T) {
 	}
 	const head, policy = "plans.pro.limit = 600\n", credits + "routes = ['api']\n"
 	got := lines(compare(t, nil, load(t, edition, head+routes[0]+routes[1]+policy)))
-	const visitors, free = "10 a minute for each address (shared by all routes without an anonymous_limit)", "NO quota or balance"
+	const visitors, free = "10 a minute for each address (shared by all routes without an anonymous_limit)", "no quota or balance"
 	want := []string{
 		`admits basic limits: authenticated callers with the plan "pro" get 600 a minute for each key or user`,
 		`admits basic limits: authenticated callers without the plan "pro" get 100 a minute for each key or user`,

@@ -199,7 +199,7 @@ func (c *comparison) withStrangers(r *row, name string) string {
 	case !stranger || !getsIn || c.after.Auth.RegistrationClosed || r.yes.ofClass(class{kind: visitor}) != nil:
 		return name
 	case others:
-		return name + " (so " + anybodyWhoRegisters + ")"
+		return name + " (which includes " + anybodyWhoRegisters + ")"
 	}
 	return anybodyWhoRegisters
 }

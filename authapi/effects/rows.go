@@ -226,7 +226,7 @@ func (m *merger) where(r *row, part, areas []*area) string {
 	}
 	text := shortList(included)
 	if excepted != nil {
-		text += " but not " + shortList(excepted)
+		text += " except " + shortList(excepted)
 	}
 	return withMethods(text, methods)
 }

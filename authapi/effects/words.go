@@ -138,7 +138,7 @@ func (c *comparison) termsText(p *pair) string {
 		}
 	}
 	if c.after.sells && !is.pays() {
-		parts = append(parts, "spend{s} NO quota or balance")
+		parts = append(parts, "spend{s} no quota or balance")
 	}
 	return prefixed(", and ", strings.Join(parts, ", and "))
 }

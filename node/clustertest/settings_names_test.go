@@ -194,7 +194,7 @@ func TestSettings_SayWhoLosesWhat(t *testing.T) {
 		nodetest.Exchange(t, "POST", s.url("/settings/check"), "", node.SettingsCheck{Text: &text}, &plan, 200)
 		return &plan
 	}
-	const free = "and spend 7 of the basic limit for a request, and spend NO quota or balance"
+	const free = "and spend 7 of the basic limit for a request, and spend no quota or balance"
 	for _, test := range []struct{ replace, want []string }{
 		{[]string{"limit = 20,", "limit = 25,"}, nil},
 		{[]string{"pro", "top"}, []string{

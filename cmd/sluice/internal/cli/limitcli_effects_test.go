@@ -168,7 +168,7 @@ func TestConfigCheck_ShowsEffects(t *testing.T) {
 	t.Parallel()
 	n := newFileNode(t, sampleRoute)
 	output, _ := n.check()
-	wantText(t, "without a node", output, "admits  /app, all methods: everybody with a credential (so anybody who registers) gets in")
+	wantText(t, "without a node", output, "admits  /app, all methods: everybody with a credential (which includes anybody who registers) gets in")
 	if output, _ := n.start().check(); strings.Contains(output, "/app, all methods") {
 		t.Errorf("the running file has effects:\n%s", output)
 	}

@@ -61,6 +61,10 @@ func IsRow(p *adminapi.SettingsPlan, note string) bool {
 
 // WriteEffects prints the rows that a preview shows. partial means that rows are missing.
 func WriteEffects(w io.Writer, env shell.Env, rows []effects.Effect, partial bool) {
+	// Beside other rows, those about requests that only get another refusal would be noise.
+	if others := slices.DeleteFunc(slices.Clone(rows), func(e effects.Effect) bool { return e.StaysRefused() }); len(others) > 0 {
+		rows = others
+	}
 	shown := effects.Abridged(rows)
 	for i := range shown {
 		text := Line(&shown[i])
@@ -73,7 +77,7 @@ func WriteEffects(w io.Writer, env shell.Env, rows []effects.Effect, partial boo
 	case more > 0 && rows[0].Kind == effects.Admits:
 		fmt.Fprintf(w, "%d more rows: see `sluice settings effects`\n", more)
 	case more > 0:
-		fmt.Fprintf(w, "rows that open nothing and are not shown: %d (see `sluice settings diff FILE --output json`)\n", more)
+		fmt.Fprintf(w, "%d more rows, none of which opens anything: see `sluice settings diff FILE --output json`\n", more)
 	}
 	if partial {
 		fmt.Fprintln(w, "NOT ALL effects could be computed in time; `sluice settings effects FILE --config NODE.toml` has no time limit")
