@@ -47,6 +47,17 @@ func (s *shop) signIn(p apitest.Person, org string) (token, refresh string) {
 	return pair["token"].(string), pair["refresh_token"].(string)
 }
 
+func TestSuspension_NeedsLevel13(t *testing.T) {
+	t.Parallel()
+	s := openShop(t, nil, nil)
+	p := s.Register()
+	s.Cluster.SetLevel(state.Level12)
+	_, err := s.Server.Sellers().DisableOrganization(t.Context(), apitest.Operator, p.Org, false, "")
+	if org, _ := s.Cluster.Organization(p.Org); err == nil || !strings.Contains(err.Error(), "level") || org.DisabledAt != 0 {
+		t.Errorf("got %v and %+v, want a refusal that names the level", err, org)
+	}
+}
+
 func TestSuspension_HoldsOnEveryWayIn(t *testing.T) {
 	t.Parallel()
 	for name, list := range map[string]*[]string{"without a list": nil, "with a list": {"notes:*"}} {

@@ -120,6 +120,28 @@ func TestUsage_ExportEndsWithTheRight(t *testing.T) {
 	}
 }
 
+func TestUsage_ExportEndsWithASuspension(t *testing.T) {
+	t.Parallel()
+	u := apitest.StartMetered(t, nil)
+	var exports []*apitest.Hot
+	for _, credential := range []string{u.Ada.Token, apitest.SecretOf(u.KeyWith(u.Ada.Token, u.Ada.Org, nil))} {
+		h := apitest.NewHot(t, u.Server.Handler(), "GET "+apitest.OrganizationsPath+u.Ada.Org+"/usage?format=csv HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer "+credential+"\r\n\r\n")
+		conn, _ := net.Pipe() // an export sets deadlines
+		defer conn.Close()
+		h.Ctx.Init2(conn, nil, false)
+		h.Run()
+		exports = append(exports, h)
+	}
+	if _, err := u.Server.Sellers().DisableOrganization(t.Context(), apitest.Operator, u.Ada.Org, false, ""); err != nil {
+		t.Fatal(err)
+	}
+	for i, h := range exports {
+		if h.Ctx.Response.BodyWriteTo(io.Discard) == nil {
+			t.Errorf("export %d has run to its end", i)
+		}
+	}
+}
+
 func TestUsage_GroupsAndFormats(t *testing.T) {
 	t.Parallel()
 	u := apitest.StartMetered(t, nil)
