@@ -28,6 +28,7 @@ import (
 	"sluice/authapi/ratelimit"
 	"sluice/authapi/usage"
 	"sluice/authapi/usage/meter"
+	"sluice/authapi/warning"
 	"sluice/raftfsm/state"
 )
 
@@ -74,8 +75,9 @@ func build(cfg Config) (*Server, error) {
 // buildEdge makes what every request goes through.
 func (s *Server) buildEdge() (err error) {
 	cfg, listener := &s.cfg, s.cfg.listener()
+	s.warnings = warning.New(cfg.Clock, cfg.Logger)
 	s.acceptor = conn.New(conn.Config{
-		Clock: cfg.Clock, Logger: cfg.Logger, HTTP: listener,
+		Clock: cfg.Clock, Logger: cfg.Logger, Warnings: s.warnings, HTTP: listener,
 		Refused: func(addr netip.Addr) { s.edge.NoteTooManyConnections(addr) },
 	})
 	s.shadows = policy.NewShadows(cfg.Limits, cfg.Logger)
@@ -97,7 +99,7 @@ func (s *Server) buildEdge() (err error) {
 		Credentials: s.credentials, Acceptor: s.acceptor, Browsers: s.browsers, Clock: cfg.Clock, Logger: cfg.Logger,
 		Tracer: cfg.Tracer, Started: cfg.Started, Unavailable: cfg.Unavailable, SettingsOutdated: cfg.SettingsOutdated,
 		Console: cfg.Console, HandlerTimeout: handlerTimeout,
-		Meter: cfg.Usage.Meter, Auth: cfg.Auth, HTTP: listener,
+		Meter: cfg.Usage.Meter, Warnings: s.warnings, Auth: cfg.Auth, HTTP: listener,
 	})
 	return err
 }
@@ -123,7 +125,7 @@ func (s *Server) buildHandlers() {
 	})
 	s.gateway = gateway.New(gateway.Config{
 		Edge: s.edge, Browsers: s.browsers, Clock: cfg.Clock, Logger: cfg.Logger, State: cfg.State, Tracer: cfg.Tracer,
-		HTTP: listener, Memory: password.AvailableMemory(),
+		Warnings: s.warnings, HTTP: listener, Memory: password.AvailableMemory(),
 	})
 	s.idempotency = idempotency.New(cfg.State, cfg.Sealer, s.credentials)
 	s.limits = ratelimit.New(ratelimit.Config{

@@ -9,6 +9,7 @@ import (
 	"sluice/authapi/edge"
 	"sluice/authapi/edge/conn"
 	"sluice/authapi/tick"
+	"sluice/authapi/warning"
 )
 
 // SetDraining makes /readyz answer 503 from now on, so that load balancers stop sending requests here. Requests are
@@ -181,19 +182,10 @@ var errDraining = errors.New("shutting down")
 // ProxyCheck returns the health check that warns of a proxy that seems to be missing in the trusted ones. ok is false if there was
 // no sign of one in the last ten minutes. Safe for concurrent use.
 func (s *Server) ProxyCheck() (check HealthCheck, ok bool) {
-	check.Name = "trusted_proxies"
-	switch {
-	case s.acceptor.SawUntrusted():
-		check.Degraded = "an address that is not in trusted_proxies sends headers like X-Forwarded-For, which are ignored, " +
-			"or a balancer sends the PROXY protocol unexpectedly; the log names it"
-	case s.acceptor.SawWrongHeader():
-		check.Degraded = "a trusted proxy does not send the header that forwarded_header names, so its clients share one address; the log names it"
-	case s.acceptor.SawLoopback():
-		check.Degraded = "a trusted proxy names a loopback address as the client, so its clients may share one address; the log names it"
-	case len(s.acceptor.OuterProxies()) > 0:
-		check.Degraded = "an address that is not in trusted_proxies forwards for many clients, so they share its limits; the log names it"
-	default:
-		return HealthCheck{}, false
+	for _, kind := range warning.Kinds {
+		if kind.Check != "" && s.warnings.IsOn(kind) {
+			return HealthCheck{Name: "trusted_proxies", Degraded: kind.Check}, true
+		}
 	}
-	return check, true
+	return HealthCheck{}, false
 }

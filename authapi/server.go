@@ -35,6 +35,7 @@ import (
 	"sluice/authapi/requestlog"
 	"sluice/authapi/tick"
 	"sluice/authapi/usage"
+	"sluice/authapi/warning"
 )
 
 // Server serves the public HTTP API of one node. All methods are safe for concurrent use.
@@ -43,6 +44,7 @@ type Server struct {
 	cfg Config
 
 	passwords     *password.Hasher
+	warnings      *warning.Recorder
 	acceptor      *conn.Acceptor
 	shadows       *policy.Shadows
 	cluster       *cluster.Client

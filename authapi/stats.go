@@ -2,8 +2,10 @@ package authapi
 
 import (
 	"net/netip"
+	"slices"
 
 	"sluice/authapi/edge/callers"
+	"sluice/authapi/warning"
 	"sluice/limiter"
 )
 
@@ -32,17 +34,33 @@ func (s *Server) Connections() ConnectionCount { return s.acceptor.Connections()
 // UntrustedDescriptions calls [conn.Acceptor.UntrustedDescriptions].
 func (s *Server) UntrustedDescriptions() []UntrustedCount { return s.acceptor.UntrustedDescriptions() }
 
-// ProxyMistakes calls [edge.Edge.ProxyMistakes].
-func (s *Server) ProxyMistakes() []string { return s.edge.ProxyMistakes() }
+// Warnings returns the warnings about this node's traffic.
+func (s *Server) Warnings() *warning.Recorder { return s.warnings }
 
-// MisdirectedCalls calls [edge.Edge.MisdirectedCalls].
-func (s *Server) MisdirectedCalls() bool { return s.edge.MisdirectedCalls() }
+// ProxyMistakes returns why checks had no usable path in the last ten minutes. Each text includes its cure.
+func (s *Server) ProxyMistakes() (list []string) {
+	for _, kind := range warning.PathlessChecks {
+		if s.warnings.IsOn(kind) {
+			list = append(list, kind.Cure)
+		}
+	}
+	return list
+}
 
-// RefusedPreflights calls [edge.Edge.RefusedPreflights].
-func (s *Server) RefusedPreflights() []string { return s.edge.RefusedPreflights() }
+// MisdirectedCalls reports whether an application has got one of Sluice's own calls in the last ten minutes.
+func (s *Server) MisdirectedCalls() bool { return s.warnings.IsOn(warning.MisdirectedCall) }
 
-// OuterProxies calls [conn.Acceptor.OuterProxies].
-func (s *Server) OuterProxies() []netip.Addr { return s.acceptor.OuterProxies() }
+// RefusedPreflights returns the names of the routes that forward no preflights, and have refused one in the last ten minutes.
+func (s *Server) RefusedPreflights() []string { return s.warnings.Subjects(warning.RefusedPreflight) }
+
+// OuterProxies returns the untrusted addresses that have forwarded for many clients in the last ten minutes, in order.
+func (s *Server) OuterProxies() (list []netip.Addr) {
+	for _, address := range s.warnings.Subjects(warning.OuterProxy) {
+		list = append(list, netip.MustParseAddr(address))
+	}
+	slices.SortFunc(list, netip.Addr.Compare)
+	return list
+}
 
 // TrustedProxies calls [conn.Acceptor.TrustedProxies].
 func (s *Server) TrustedProxies() []netip.Prefix { return s.acceptor.TrustedProxies() }

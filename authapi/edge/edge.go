@@ -60,6 +60,7 @@ import (
 	"sluice/authapi/refusal"
 	"sluice/authapi/requestlog"
 	"sluice/authapi/usage/meter"
+	"sluice/authapi/warning"
 )
 
 // Config is what New needs. A field is required unless its comment says otherwise.
@@ -76,9 +77,10 @@ type Config struct {
 	Logger      *slog.Logger
 
 	Meter       *meter.Meter
-	Tracer      trace.Tracer    // nil: requests are not traced
-	Started     <-chan struct{} // closed when the node begins to serve; nil: no waiting
-	Unavailable func() bool     // while it is true, only health probes are served; nil: never
+	Warnings    *warning.Recorder // nil: none are recorded
+	Tracer      trace.Tracer      // nil: requests are not traced
+	Started     <-chan struct{}   // closed when the node begins to serve; nil: no waiting
+	Unavailable func() bool       // while it is true, only health probes are served; nil: never
 	Console     ConsoleConfig
 
 	SettingsOutdated func() bool // while it is true, the passes that follow the settings end; nil: never
@@ -106,22 +108,15 @@ type Edge struct {
 	conns       conn.Tracker
 	room        *waiting.Room
 
-	auth     authenticator
-	routing  atomic.Pointer[routing]
-	routes   routeTree
-	identity identity.Names
-	requests *Traffic
-	refused  *refusal.Memory
-	records  *requestlog.Log
-	yielding routeTree // the routes with Yields
-
-	proxyMistakes  [len(proxyCures)]conn.Warning
-	costWarnings   costWarnings
-	routelessHolds conn.Warning
-	removed        removedHeaders
-
-	telltales   routeTree // see isTelltale
-	misdirected conn.Warning
+	auth      authenticator
+	routing   atomic.Pointer[routing]
+	routes    routeTree
+	identity  identity.Names
+	requests  *Traffic
+	refused   *refusal.Memory
+	records   *requestlog.Log
+	yielding  routeTree // the routes with Yields
+	telltales routeTree // see isTelltale
 
 	callers *callers.Table
 }
@@ -163,7 +158,7 @@ func (e *Edge) Mount(routes []Route) {
 	}
 }
 
-// routing is one version of the settings together with the proxies of its routes. Only its warnings change.
+// routing is one version of the settings together with the proxies of its routes. It is immutable.
 type routing struct {
 	live     *policy.Set
 	gateways map[*route.CompiledRoute]gatewayRow
@@ -171,8 +166,6 @@ type routing struct {
 	credentialHeaders map[string]bool
 	vary              [][]byte // see varyLists
 	forwardsTokens    bool     // some route has forward_token
-	// refusedPreflights has a warning for each route, by its slot. New settings begin without any, so a cure shows at once.
-	refusedPreflights []conn.Warning
 }
 
 // gatewayRow is how a route with upstreams is served.
@@ -189,7 +182,6 @@ func (e *Edge) Use(set *policy.Set, proxies map[*route.CompiledRoute]Proxy) {
 		next.gateways[r] = gatewayRow{&Route{Method: "ANY", Pattern: "route " + r.Name, Auth: AuthRule, Layer: LayerAll}, proxy}
 	}
 	next.vary = varyLists(set.Routes())
-	next.refusedPreflights = make([]conn.Warning, len(set.Routes())+1)
 	next.credentialHeaders = map[string]bool{}
 	for _, r := range set.Routes() {
 		next.forwardsTokens = next.forwardsTokens || route.ForwardsToken(r)
@@ -205,6 +197,7 @@ func (e *Edge) Use(set *policy.Set, proxies map[*route.CompiledRoute]Proxy) {
 	e.requests.KeepGateways(names)
 	e.acceptor.SetIPv6Prefix(set.IPv6Prefix())
 	e.routing.Store(next)
+	e.cfg.Warnings.SettingsChanged()
 }
 
 // Live returns the settings in force.

@@ -8,6 +8,7 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
 	"sluice/authapi/usage/meter"
+	"sluice/authapi/warning"
 	"sluice/authapi/web"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
@@ -50,11 +51,9 @@ func (q *Check) hold(c *Call, service *credential.Entry) *policy.Hold {
 	}}
 }
 
-// warnOfMissedPolicy logs, at most once a minute, that a hold without a route passes by a policy that should charge for the request.
+// warnOfMissedPolicy warns if a hold without a route passes by a policy that should charge for the request.
 func (c *Call) warnOfMissedPolicy(service *credential.Entry, held *meter.Held) {
-	missed := policy.MissedByHold(&c.Credential.Payer, held)
-	if missed != "" && c.edge.routelessHolds.Note(c.Now) {
-		c.edge.log.Warn("a hold reserves nothing under a policy with routes, so its settlement will not charge that policy",
-			"policy", missed, "key_id", service.Principal.KeyID, "problem", "the call of keys/verify has no route: name route and method in it")
+	if missed := policy.MissedByHold(&c.Credential.Payer, held); missed != "" {
+		c.edge.cfg.Warnings.Report(warning.HoldWithoutRoute, missed, func() []any { return []any{"policy", missed, "key_id", service.Principal.KeyID} })
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/edge/identity"
 	"sluice/authapi/issuer"
+	"sluice/authapi/warning"
 	"sluice/authapi/web"
 )
 
@@ -123,3 +124,28 @@ func (c *Call) claimOr(claims []issuer.HeaderName, name []byte, own string) stri
 // Disguised reports whether name is another spelling of a reserved request header, such as X.Auth.User for X-Auth-User.
 // Applications may confuse the two, so such a header must not reach them. Safe for concurrent use.
 func (e *Edge) Disguised(name string) bool { return identity.Respelled(name) && e.Claims([]byte(name)) }
+
+// NoteRemovedFromRequest logs the name of a reserved header in an admitted request once, if Sluice never sets that header.
+func (e *Edge) NoteRemovedFromRequest(key []byte) {
+	if !identity.Replaced(key) && !e.isIdentity(key) {
+		e.noteRemoved(warning.RequestHeaderRemoved, key)
+	}
+}
+
+// NoteRemovedFromResponse logs the name of a reserved header in an upstream's response once, if Sluice never sets that header.
+func (e *Edge) NoteRemovedFromResponse(key []byte) {
+	if !e.isIdentity(key) {
+		e.noteRemoved(warning.ResponseHeaderRemoved, key)
+	}
+}
+
+// noteRemoved warns of a header that may be an application's own, such as X-Auth-Token. It logs no value, which may be a secret.
+func (e *Edge) noteRemoved(kind *warning.Kind, key []byte) {
+	var room [32]byte // a longer string would be allocated
+	folded := room[:copy(room[:], key)]
+	for i, c := range folded {
+		folded[i] = web.FoldName(c)
+	}
+	const maxName = 64 // bytes
+	e.cfg.Warnings.Report(kind, string(folded), func() []any { return []any{"header", string(key[:min(len(key), maxName)])} })
+}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"sluice/authapi/policy/route"
+	"sluice/authapi/warning"
 )
 
 // This file tells the operators if an application gets one of Sluice's own calls. The caller sees only the application's response,
@@ -36,14 +37,12 @@ func (e *Edge) noteMisdirected(c *Call, r *route.CompiledRoute) {
 		return
 	}
 	own := end.Pick(c.HTTP.Method())
-	if own == nil || !e.misdirected.Note(c.Now) {
+	if own == nil {
 		return
 	}
-	const maxHost = 255 // bytes
-	host := route.HostOnly(c.HTTP.Request.URI().Host())
-	e.log.Warn("an application got one of Sluice's own calls: if the call is meant for Sluice, send it to a host name that is in api_hosts",
-		"call", own.Method+" "+own.Pattern, "host", string(host[:min(len(host), maxHost)]), "route", r.Name, c.LogIDs())
+	e.cfg.Warnings.Report(warning.MisdirectedCall, "", func() []any {
+		const maxHost = 255 // bytes
+		host := route.HostOnly(c.HTTP.Request.URI().Host())
+		return []any{"call", own.Method + " " + own.Pattern, "host", string(host[:min(len(host), maxHost)]), "route", r.Name, c.LogIDs()}
+	})
 }
-
-// MisdirectedCalls reports whether an application has got one of Sluice's own calls in the last ten minutes.
-func (e *Edge) MisdirectedCalls() bool { return e.misdirected.Recent(e.clock()) }

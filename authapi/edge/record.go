@@ -16,6 +16,7 @@ import (
 	"sluice/authapi/refusal"
 	"sluice/authapi/requestlog"
 	"sluice/authapi/usage/meter"
+	"sluice/authapi/warning"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/limiter/quota"
@@ -222,4 +223,27 @@ func (e *Edge) RecordCall(path []byte, began time.Time, fill func(entry *request
 	c.record.entry.Began, c.record.entry.Ended, c.record.entry.ID, c.record.entry.Path = began, c.Now, c.id.bytes(), path
 	fill(c.record.entry)
 	e.records.Add(c.record.entry)
+}
+
+// warnOfCosts logs the costs of an ended request that stand in for one which its response should have stated.
+func (e *Edge) warnOfCosts(entry *requestlog.Entry) {
+	upstreamRefused := entry.Status >= http.StatusBadRequest && entry.Code == ""
+	for _, cost := range entry.Costs {
+		switch {
+		case cost.Basis == requestlog.BasisFixed, cost.Basis == requestlog.BasisStated:
+			continue
+		case cost.Basis == requestlog.BasisWaived && upstreamRefused: // such refunds are routine, and would crowd out the rest
+			continue
+		}
+		e.cfg.Warnings.Report(warning.NoFinalCost, "", func() []any {
+			fields := []any{
+				"owner", entry.Owner, "organization_id", entry.OrganizationID, "request_id", string(entry.ID), "route", entry.Route,
+				"policy", cost.Policy, "units", cost.Units, "basis", cost.Basis,
+			}
+			if cause := cost.Cause(); cause != "" {
+				fields = append(fields, "cause", cause)
+			}
+			return fields
+		})
+	}
 }

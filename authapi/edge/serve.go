@@ -61,7 +61,7 @@ func (e *Edge) serve(c *Call) error {
 	if c.Client.Trusted {
 		c.id.takeFromProxy(c.Header.Get(header.XRequestID))
 	} else {
-		e.acceptor.NoteUntrusted(c.HTTP, c.Header, c.Now)
+		e.acceptor.NoteUntrusted(c.HTTP, c.Header)
 	}
 	e.beginSpan(c)
 	// A node that has not started may lack the newest settings and revocations. So the wait comes before any route is chosen.

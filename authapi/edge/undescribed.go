@@ -6,29 +6,12 @@ import (
 
 	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/warning"
 	"sluice/authapi/web"
 )
 
 // This file refuses forward-auth checks that are about a request, but do not give Sluice its path. No route's rule could apply to
 // such a check, so it would admit everybody.
-
-// proxyMistake is why a check has no path that Sluice can use.
-type proxyMistake uint8
-
-const (
-	mistakeUntrusted proxyMistake = iota
-	mistakeNoForwardedURI
-	mistakeNoOriginalURL
-)
-
-// proxyCures says what is wrong, and what to do. The texts quote nothing of a check, because anybody can send one.
-var proxyCures = [...]string{
-	mistakeUntrusted: "the sender of the check is not trusted to describe a request: if it is your proxy, add its address to trusted_proxies",
-	mistakeNoForwardedURI: "X-Forwarded-Uri names no path: make the proxy send X-Forwarded-Uri, X-Forwarded-Method and X-Forwarded-Host " +
-		"straight to a node, or send X-Original-URL and X-Original-Method to " + nginxPath,
-	mistakeNoOriginalURL: "X-Original-URL names no path: make the proxy send X-Original-URL (not -URI) and X-Original-Method " +
-		"straight to a node, or use X-Forwarded-Uri and X-Forwarded-Method at " + verifyPath,
-}
 
 // hasValue reports whether some line of a header is not empty.
 func hasValue(h *header.Request, kind header.Kind) bool {
@@ -85,27 +68,14 @@ func (e *Edge) mayHidePath(c *Call, d *forwardedRequest) bool {
 
 // refusePathless returns the refusal of a check that lacks a path, and tells the operators.
 func (e *Edge) refusePathless(c *Call) *web.Problem {
-	mistake := mistakeNoForwardedURI
+	mistake := warning.CheckWithoutURI
 	var cause web.Setting
 	switch {
 	case !c.Client.Trusted:
-		mistake, cause = mistakeUntrusted, web.NewSetting("trusted_proxies", e.cfg.HTTP.TrustedProxies)
+		mistake, cause = warning.CheckUntrusted, web.NewSetting("trusted_proxies", e.cfg.HTTP.TrustedProxies)
 	case c.to.route.verify == dialectNginx:
-		mistake = mistakeNoOriginalURL
+		mistake = warning.CheckWithoutURL
 	}
-	if e.proxyMistakes[mistake].Note(c.Now) {
-		e.log.Warn("forward-auth checks are refused, because no route can be matched",
-			"address", c.HTTP.RemoteIP().String(), "route", c.Pattern(), "problem", proxyCures[mistake])
-	}
-	return route.Unclear("no_route", proxyCures[mistake]).CausedBy(cause)
-}
-
-// ProxyMistakes returns why checks had no usable path in the last ten minutes. Each text includes its cure.
-func (e *Edge) ProxyMistakes() (list []string) {
-	for mistake, cure := range proxyCures {
-		if e.proxyMistakes[mistake].Recent(e.clock()) {
-			list = append(list, cure)
-		}
-	}
-	return list
+	e.cfg.Warnings.Report(mistake, "", func() []any { return []any{"address", c.HTTP.RemoteIP().String(), "route", c.Pattern()} })
+	return route.Unclear("no_route", mistake.Cure).CausedBy(cause)
 }

@@ -12,6 +12,7 @@ import (
 	"sluice/authapi/edge"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/price"
+	"sluice/authapi/warning"
 	"sluice/authapi/web"
 	"sluice/limiter"
 )
@@ -258,10 +259,12 @@ func (b *billing) finish(complete bool) {
 	}
 	b.x.gateway.noteUnpriced(b.admission.Finish(e))
 	if _, first := b.x.gateway.billings.LoadAndDelete(b); first && b.requestID != "" {
-		miss := b.x.route.defaults.note(b, b.x.gateway.clock())
+		r, miss := b.x.route, policy.MissedTag(b.admission)
+		r.defaults.note(b, miss, r.gateway.clock())
 		if miss.Units > 0 {
-			b.x.gateway.log.Warn("a response has matched no price with tags", "route", b.x.route.Name, "request_id", b.requestID,
-				"cause", missText(miss))
+			r.gateway.cfg.Warnings.Report(warning.MissedTag, r.Name, func() []any {
+				return []any{"route", r.Name, "request_id", b.requestID, "cause", missText(miss)}
+			})
 		}
 	}
 }

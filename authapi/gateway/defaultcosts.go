@@ -47,9 +47,8 @@ type minuteOfCosts struct {
 
 func minuteOf(t time.Time) uint64 { return uint64(t.Unix() / 60) }
 
-// note counts a request whose charges are final. It returns the first TagMiss of each minute, for the log.
-func (d *defaultCosts) note(b *billing, now time.Time) (first policy.TagMiss) {
-	miss := policy.MissedTag(b.admission)
+// note counts a request whose charges are final.
+func (d *defaultCosts) note(b *billing, miss policy.TagMiss, now time.Time) {
 	cause, paid := b.admission.PaidDefault()
 	stream, unstated := policy.FinishedStream(b.admission)
 	d.mu.Lock()
@@ -74,11 +73,7 @@ func (d *defaultCosts) note(b *billing, now time.Time) (first policy.TagMiss) {
 	if miss.Units > 0 {
 		m.missedTags++
 		d.lastMiss = miss
-		if m.missedTags == 1 {
-			return miss
-		}
 	}
-	return first
 }
 
 // missText explains a TagMiss and its cure. It quotes the tag, which a client may have chosen.

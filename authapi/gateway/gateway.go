@@ -65,10 +65,10 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
 	"sluice/authapi/edge/browser"
-	"sluice/authapi/edge/conn"
 	"sluice/authapi/gateway/internal/readahead"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/warning"
 )
 
 // Config is what New needs. A field is required unless its comment says otherwise.
@@ -78,8 +78,9 @@ type Config struct {
 	Clock    cluster.Clock
 	Logger   *slog.Logger
 
-	State  State
-	Tracer trace.Tracer // nil: requests are not traced
+	State    State
+	Warnings *warning.Recorder // nil: none are recorded
+	Tracer   trace.Tracer      // nil: requests are not traced
 
 	HTTP   apiconfig.HTTP
 	Memory int64 // bytes that the process may use
@@ -137,9 +138,6 @@ type history struct {
 	webSockets     atomic.Int64 // open now; written under streams.mu
 	socketHoldings holdings     // streams.mu guards it
 	defaults       defaultCosts
-
-	refusing, evicting                        conn.Warning
-	saidWebSocket, saidHandshake, saidUpgrade atomic.Bool // see noteDroppedUpgrade
 }
 
 // Serve forwards an admitted request to an upstream.
@@ -200,7 +198,7 @@ func (g *Gateway) LongestRunningTimeout() (longest time.Duration) {
 	return longest
 }
 
-// EndEarlierSubscriptions ends the WebSockets and the subscriptions to events that [conn.Earlier] selects. That includes those whose
+// EndEarlierSubscriptions ends the WebSockets and the subscriptions to events that [sluice/authapi/edge/conn.Earlier] selects. That includes those whose
 // response has not begun yet. It does not wait.
 func (g *Gateway) EndEarlierSubscriptions() {
 	g.streams.stopping.Store(true)

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"sluice/authapi/edge"
+	"sluice/authapi/warning"
 	"sluice/authapi/web"
 )
 
@@ -240,10 +241,9 @@ func (r *proxy) evictResponse(c *edge.Call, full uint64) bool {
 func (h *holding) evict(key string, bound int) {
 	r := h.x.route
 	go func() {
-		if r.evicting.Note(r.gateway.clock()) {
-			r.gateway.log.Warn("streams are ended for other callers, because one caller holds over a tenth of max_requests or max_websockets",
-				"route", r.Name, "caller", h.callerName(), "owner", h.holder.owner)
-		}
+		r.gateway.cfg.Warnings.Report(warning.StreamsEvicted, r.Name, func() []any {
+			return []any{"route", r.Name, "caller", h.callerName(), "owner", h.holder.owner}
+		})
 		if h.stream != nil {
 			h.stream.end(r.errEvicted(key, bound))
 			return
@@ -294,7 +294,5 @@ func (r *proxy) noteFull(c *edge.Call, key string, bound int, by filler) {
 		fields = append(fields, "caller", by.callerName(), "owner", by.holder.owner, "holds", by.places)
 	}
 	c.Blame(setting)
-	if r.refusing.Note(c.Now) {
-		r.gateway.log.Warn("requests are refused, because a bound of the route is full", append(fields, c.LogIDs())...)
-	}
+	r.gateway.cfg.Warnings.Report(warning.RouteFull, r.Name, func() []any { return append(fields, c.LogIDs()) })
 }

@@ -16,6 +16,7 @@ import (
 	"sluice/authapi/edge"
 	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/warning"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -59,18 +60,15 @@ func (r *proxy) noteDroppedUpgrade(c *edge.Call) {
 	if len(upgrade) == 0 {
 		return
 	}
-	said, cure := &r.saidUpgrade, "the gateway upgrades only to WebSocket; other protocols need a proxy of your own (docs/protect/proxies.md)"
+	kind := warning.OtherUpgrade
 	if web.Listed(upgrade, []byte("websocket")) {
-		said, cure = &r.saidWebSocket, "set websocket = true in the route"
-		if r.Settings.WebSocket {
-			said, cure = &r.saidHandshake, "the handshake is incomplete: a balancer must use HTTP/1.1, and forward Upgrade and Connection"
-		} else {
+		kind = warning.BadHandshake
+		if !r.Settings.WebSocket {
+			kind = warning.WebSocketOff
 			c.Blame(r.Setting("websocket", false))
 		}
 	}
-	if said.CompareAndSwap(false, true) {
-		r.gateway.log.Warn("a request goes to the upstream without its Upgrade header", "route", r.Name, "cure", cure, c.LogIDs())
-	}
+	r.gateway.cfg.Warnings.Report(kind, r.Name, func() []any { return []any{"route", r.Name, c.LogIDs()} })
 }
 
 // newTunnel registers a tunnel. The error is a 503 if the route has too many or the server is shutting down.

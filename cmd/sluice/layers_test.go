@@ -73,7 +73,7 @@ var layers = []area{
 			"apiconfig policy",
 			"cluster edge/identity operator/importfile issuer account/password policy/route requestlog",
 			"internal/header internal/mail internal/mail/mailtest internal/waiting",
-			"console console/renew gubernatorpb account/hashworker histogram usage/meter policy/price internal/queue duration openapi textfile tick web",
+			"console console/renew gubernatorpb account/hashworker histogram usage/meter policy/price internal/queue duration openapi textfile tick warning web",
 		},
 	},
 	{
@@ -142,7 +142,7 @@ const importable = `
 	authapi/gubernatorpb authapi/histogram authapi/issuer authapi/keycheck authapi/openapi authapi/operator authapi/operator/importfile
 	authapi/organization authapi/owner authapi/policy authapi/policy/price authapi/policy/route authapi/prepaid authapi/ratelimit
 	authapi/refusal authapi/requestlog authapi/textfile authapi/tick authapi/usage authapi/usage/meter authapi/usage/period authapi/web
-	authapi/why
+	authapi/warning authapi/why
 	bench bench/balances bench/floor bench/scale
 	cmd/sluice/sluicetest cmd/sluice/systemtest cmd/sluice/systemtest/checker cmd/sluice/systemtest/netfault
 	docs/docstest

@@ -30,16 +30,14 @@ type findings struct {
 	Upstreams []failingUpstream `cbor:"1,keyasint,omitempty"`
 	// Hidden has the sections of the member's configuration that were edited in vain, because live settings replace them.
 	Hidden []string `cbor:"2,keyasint,omitempty"`
-	// ProxyMistakes says why the member has recently refused forward-auth checks that had no usable path.
-	ProxyMistakes []string `cbor:"3,keyasint,omitempty"`
-	// MisdirectedCalls is true if the member has recently passed one of Sluice's own calls to an application.
-	MisdirectedCalls bool `cbor:"4,keyasint,omitempty"`
-	// RefusedPreflights has the names of the routes at which the member has recently refused a CORS preflight.
-	RefusedPreflights []string `cbor:"5,keyasint,omitempty"`
+	// Warnings has the subjects of the warnings about traffic, by code. Releases up to 0.12.0 have only the next four fields.
+	Warnings          map[string][]string `cbor:"6,keyasint,omitempty"`
+	ProxyMistakes     []string            `cbor:"3,keyasint,omitempty"`
+	MisdirectedCalls  bool                `cbor:"4,keyasint,omitempty"`
+	RefusedPreflights []string            `cbor:"5,keyasint,omitempty"`
+	OuterProxies      []string            `cbor:"21,keyasint,omitempty"`
 	// Outages has problems with the codes in problem.Outages, or with those of a later release.
 	Outages problem.List `cbor:"20,keyasint,omitempty"`
-	// OuterProxies has the untrusted addresses that have recently forwarded for many clients.
-	OuterProxies []string `cbor:"21,keyasint,omitempty"`
 	// JudgesCluster is always true. Only 0.11.0 reads it.
 	JudgesCluster bool `cbor:"22,keyasint,omitempty"`
 	// Mail is nil if the member sends no mail.
@@ -68,10 +66,8 @@ func (a *Inquiry) serveFindings(context.Context, string, struct{}) (findings, er
 	if api == nil {
 		return findings{}, state.ErrUnavailable
 	}
-	found := findings{Hidden: a.settings.HiddenSections(), ProxyMistakes: api.ProxyMistakes(), MisdirectedCalls: api.MisdirectedCalls()}
-	found.JudgesCluster = true
-	found.RefusedPreflights = preflightFindings(api.RefusedPreflights())
-	found.Outages, found.OuterProxies = a.outages(), addressTexts(api.OuterProxies())
+	found := findings{Hidden: a.settings.HiddenSections(), Outages: a.outages(), JudgesCluster: true}
+	found.setWarnings(api)
 	found.Mail, found.Domains = a.mailFindings(), a.domains.Status()
 	found.DefaultCosts = defaultCostFindings(api.DefaultCosts())
 	found.SettingsDigest, found.SectionDigests = a.settings.Digests()
@@ -101,11 +97,8 @@ func (a *Inquiry) addFindings(ctx context.Context, v survey, members []datadir.M
 	// One client's requests can make a sound application answer with errors, so these leave the exit code alone.
 	v.Warnings = append(v.Warnings, v.upstreamLines(false)...)
 	v.Warnings = append(v.Warnings, v.hiddenSections()...)
-	v.Warnings = append(v.Warnings, v.proxyMistakes()...)     // a stranger can cause these
-	v.Warnings = append(v.Warnings, v.refusedPreflights()...) // likewise
-	v.Warnings = append(v.Warnings, v.misdirectedCalls()...)  // the application may really have such a path
-	v.Warnings = append(v.Warnings, v.outerProxies()...)      // a client can forge the sign
-	v.Warnings = append(v.Warnings, v.defaultCosts()...)      // a customer can cause these
+	v.Warnings = append(v.Warnings, v.trafficWarnings()...) // a stranger can cause some of these
+	v.Warnings = append(v.Warnings, v.defaultCosts()...)    // a customer can cause these
 	v.Warnings = append(v.Warnings, v.mailWarnings(answered)...)
 	v.Warnings = append(v.Warnings, v.differingEditions()...) // a rolling restart with new files causes these
 	v.Warnings = append(v.Warnings, v.differingValues()...)   // likewise
@@ -156,36 +149,6 @@ func (v survey) hiddenSections() (warnings []string) {
 			"This warning ends when the configuration has the live values, or none", sections, distinctNames(nodes[sections])))
 	}
 	return warnings
-}
-
-// proxyMistakes returns one warning for all nodes that refuse checks for the same reason.
-func (v survey) proxyMistakes() (warnings []string) {
-	nodes := map[string][]string{}
-	for _, n := range v.Nodes {
-		for _, mistake := range v.seen[n.ID].found.ProxyMistakes {
-			nodes[mistake] = append(nodes[mistake], nameOf(&n))
-		}
-	}
-	for _, mistake := range slices.Sorted(maps.Keys(nodes)) {
-		warnings = append(warnings, fmt.Sprintf("%s refused forward-auth checks in the last ten minutes, because %s. The log names the sender",
-			distinctNames(nodes[mistake]), mistake))
-	}
-	return warnings
-}
-
-// misdirectedCalls returns one warning for all nodes that have passed Sluice's own calls to an application.
-func (v survey) misdirectedCalls() []string {
-	var nodes []string
-	for _, n := range v.Nodes {
-		if v.seen[n.ID].found.MisdirectedCalls {
-			nodes = append(nodes, nameOf(&n))
-		}
-	}
-	if nodes == nil {
-		return nil
-	}
-	return []string{distinctNames(nodes) + " passed a request for one of Sluice's own endpoints to an application in the last ten minutes. " +
-		"If the request is meant for Sluice, send it to a host name that is in api_hosts. The log shows the endpoint and its host"}
 }
 
 func distinctNames(names []string) string {

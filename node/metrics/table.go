@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sluice/authapi"
+	"sluice/authapi/warning"
 	"sluice/limiter"
 	"sluice/node/adminapi"
 	"sluice/node/consensus"
@@ -103,6 +104,11 @@ var metrics = []metric{
 		found := s.Outages()
 		for _, code := range problem.Outages {
 			out.add("", fmt.Sprintf("code=%q", code), flag(found.Has(code)))
+		}
+	}},
+	{"sluice_warning", kindGauge, "Whether this node has a warning about its traffic, by the code that docs/reference/warnings.md explains.", func(s *scrape, out *samples) {
+		for _, kind := range warning.Kinds {
+			out.add("", fmt.Sprintf("code=%q", kind.Code), flag(s.API.Warnings().IsOn(kind)))
 		}
 	}},
 	{"sluice_clock_skew_seconds", kindGauge, "How far this node's clock is provably ahead of the median of the cluster's clocks.", one(func(s *scrape) float64 {

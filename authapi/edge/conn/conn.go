@@ -22,15 +22,18 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"sluice/authapi/apiconfig"
+	"sluice/authapi/warning"
 )
 
 // Config is what New needs. A field is required unless its comment says otherwise.
 type Config struct {
-	Clock  func() time.Time
-	Logger *slog.Logger
+	Clock    func() time.Time
+	Logger   *slog.Logger
+	Warnings *warning.Recorder // may be nil
 
 	HTTP apiconfig.HTTP
 
@@ -44,14 +47,12 @@ type Acceptor struct {
 	clock func() time.Time
 	log   *slog.Logger
 
-	admission   *admission
-	nat64       []netip.Prefix // see Untranslated
-	malformed   malformed
-	strangers   strangers
-	loopback    Warning // see noteLoopback
-	wrongHeader Warning
-	outer       outerProxies
-	http2       sync.Once // see noteHTTP2
+	admission *admission
+	nat64     []netip.Prefix // see Untranslated
+	malformed malformed
+	strangers [len(strangerSources)]atomic.Uint64
+	outer     [outerSlots]outerSlot
+	http2     sync.Once // see noteHTTP2
 }
 
 // New returns the Acceptor for cfg. It starts no goroutines.

@@ -11,6 +11,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/internal/header"
+	"sluice/authapi/warning"
 	"sluice/authapi/web"
 )
 
@@ -18,23 +19,19 @@ import (
 // for the client, and many different addresses precede it in the lists. A client can forge that, so it only causes warnings.
 
 const (
-	// outerClients is how many different clients an address must name within strangerShown to look like a proxy.
+	// outerClients is how many different clients an address must name within warning.Lasts to look like a proxy.
 	outerClients = 10
 	outerSlots   = 256
 )
 
-// outerProxies holds the untrusted addresses that name further clients. An address keeps its slot for strangerShown.
-type outerProxies struct {
-	slots [outerSlots]outerSlot
-	log   Warning
-}
-
+// outerSlot holds an untrusted address that names further clients. The address keeps its slot for warning.Lasts.
 type outerSlot struct {
 	mu      sync.Mutex
 	addr    netip.Addr
 	since   time.Time // the first request; once all clients are found, the latest
 	clients [outerClients]uint32
 	found   int
+	name    string // addr as text, once all clients are found
 }
 
 var outerSeed = maphash.MakeSeed()
@@ -43,30 +40,29 @@ func hashAddr(addr netip.Addr) uint32 {
 	return uint32(maphash.Comparable(outerSeed, addr.As16()))
 }
 
-func (s *outerSlot) expiredLocked(now time.Time) bool { return now.Sub(s.since).Abs() > strangerShown }
-
-// add notes that proxy has named client, and reports whether it has named enough clients to look like a proxy.
-func (s *outerSlot) add(proxy, client netip.Addr, now time.Time) bool {
+// add notes that proxy has named client. If it has named enough clients to look like a proxy, add returns its address as text.
+func (s *outerSlot) add(proxy, client netip.Addr, now time.Time) string {
 	// All requests may come through one proxy, and none of them may wait for the others.
 	if !s.mu.TryLock() {
-		return false
+		return ""
 	}
 	defer s.mu.Unlock()
-	if s.expiredLocked(now) {
-		s.addr, s.since, s.found = proxy, now, 0
+	if now.Sub(s.since).Abs() > warning.Lasts {
+		s.addr, s.since, s.found, s.name = proxy, now, 0, ""
 	}
 	if s.addr != proxy {
-		return false
+		return ""
 	}
 	if hash := hashAddr(client); s.found < outerClients && !slices.Contains(s.clients[:s.found], hash) {
 		s.clients[s.found] = hash
-		s.found++
+		if s.found++; s.found == outerClients {
+			s.name = proxy.String()
+		}
 	}
-	if s.found < outerClients {
-		return false
+	if s.name != "" {
+		s.since = now
 	}
-	s.since = now
-	return true
+	return s.name
 }
 
 // noteOuter is called if the list goes on to the left of the client. before is the part of a line that precedes the client's entry.
@@ -81,26 +77,9 @@ func (ac *Acceptor) noteOuter(proxy netip.Addr, before []byte) {
 	if !ok || ofOffice {
 		return
 	}
-	now := ac.clock()
-	if ac.outer.slots[hashAddr(proxy)%outerSlots].add(proxy, client, now) && ac.outer.log.Note(now) {
-		ac.log.Warn("an address that is not trusted forwards for many clients, so they all count as that address; if it is your proxy or CDN, trust it",
-			"address", proxy.String(), "setting", "trusted_proxies")
+	if name := ac.outer[hashAddr(proxy)%outerSlots].add(proxy, client, ac.clock()); name != "" {
+		ac.cfg.Warnings.Report(warning.OuterProxy, name, func() []any { return []any{"address", name, "setting", "trusted_proxies"} })
 	}
-}
-
-// OuterProxies returns the untrusted addresses that have forwarded for many clients in the last ten minutes, in order.
-func (ac *Acceptor) OuterProxies() (list []netip.Addr) {
-	now := ac.clock()
-	for i := range ac.outer.slots {
-		s := &ac.outer.slots[i]
-		s.mu.Lock()
-		if s.found == outerClients && !s.expiredLocked(now) {
-			list = append(list, s.addr)
-		}
-		s.mu.Unlock()
-	}
-	slices.SortFunc(list, netip.Addr.Compare)
-	return list
 }
 
 // UntrustedProxy returns the address that counts as the client of a request although it is a proxy, or the zero address.

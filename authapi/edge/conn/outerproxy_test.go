@@ -14,6 +14,7 @@ import (
 
 	"sluice/authapi/apiconfig"
 	"sluice/authapi/internal/header"
+	"sluice/authapi/warning"
 )
 
 func TestClient_WarnsOfAnOuterProxy(t *testing.T) {
@@ -36,8 +37,10 @@ func TestClient_WarnsOfAnOuterProxy(t *testing.T) {
 	} {
 		var log bytes.Buffer
 		now := time.Unix(1_800_000_000, 0)
+		clock := func() time.Time { return now }
+		warnings := warning.New(clock, slog.New(slog.NewTextHandler(&log, nil)))
 		ac := New(Config{
-			Clock: func() time.Time { return now }, Logger: slog.New(slog.NewTextHandler(&log, nil)),
+			Clock: clock, Warnings: warnings,
 			HTTP: apiconfig.HTTP{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.5/32")}, Forwarded: tt.header == "Forwarded"},
 		})
 		var ctx fasthttp.RequestCtx
@@ -51,17 +54,17 @@ func TestClient_WarnsOfAnOuterProxy(t *testing.T) {
 			h.Read(&req.Header)
 			ac.Client(&ctx, &h)
 		}
-		if got := fmt.Sprint(ac.OuterProxies()); got != tt.want {
+		if got := fmt.Sprint(warnings.Subjects(warning.OuterProxy)); got != tt.want {
 			t.Errorf("%d times %q: the outer proxies are %s, want %s", tt.requests, tt.lines, got, tt.want)
 		}
-		if got, want := strings.Count(log.String(), "setting=trusted_proxies"), len(ac.OuterProxies()); got != want {
+		if got, want := strings.Count(log.String(), "setting=trusted_proxies"), len(warnings.Subjects(warning.OuterProxy)); got != want {
 			t.Errorf("%d times %q: the log has %d warnings, want %d", tt.requests, tt.lines, got, want)
 		}
 		if got := testing.AllocsPerRun(10, func() { ac.Client(&ctx, &h) }); got != 0 {
 			t.Errorf("%q: %v allocations, want none", tt.lines, got)
 		}
-		if now = now.Add(11 * time.Minute); ac.OuterProxies() != nil {
-			t.Errorf("%q: after 11 minutes the outer proxies are %s, want none", tt.lines, ac.OuterProxies())
+		if now = now.Add(11 * time.Minute); warnings.Subjects(warning.OuterProxy) != nil {
+			t.Errorf("%q: after 11 minutes the outer proxies are %s, want none", tt.lines, warnings.Subjects(warning.OuterProxy))
 		}
 	}
 }

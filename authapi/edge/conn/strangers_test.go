@@ -13,6 +13,7 @@ import (
 
 	"sluice/authapi/apiconfig"
 	"sluice/authapi/internal/header"
+	"sluice/authapi/warning"
 )
 
 // A hop inside a proxy that stands for all its clients is logged once, and shown for ten minutes.
@@ -32,8 +33,11 @@ func TestClient_WarnsOfLoopback(t *testing.T) {
 	} {
 		var log bytes.Buffer
 		now := time.Unix(1_800_000_000, 0)
+		clock := func() time.Time { return now }
+		warnings := warning.New(clock, slog.New(slog.NewTextHandler(&log, nil)))
+		shown := func() bool { return warnings.IsOn(warning.LoopbackClient) }
 		g := New(Config{
-			Clock: func() time.Time { return now }, Logger: slog.New(slog.NewTextHandler(&log, nil)),
+			Clock: clock, Warnings: warnings,
 			HTTP: apiconfig.HTTP{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.5/32"), netip.MustParsePrefix("::1/128")}},
 		})
 		var req fasthttp.Request
@@ -44,10 +48,10 @@ func TestClient_WarnsOfLoopback(t *testing.T) {
 		h.Read(&req.Header)
 		g.Client(&ctx, &h)
 		g.Client(&ctx, &h)
-		if lines := strings.Count(log.String(), "address="+tt.peer); g.SawLoopback() != tt.warns || lines != map[bool]int{true: 1}[tt.warns] {
-			t.Errorf("%q from %s: shown %v, log %q; want one warning: %v", tt.list, tt.peer, g.SawLoopback(), log.String(), tt.warns)
+		if lines := strings.Count(log.String(), "address="+tt.peer); shown() != tt.warns || lines != map[bool]int{true: 1}[tt.warns] {
+			t.Errorf("%q from %s: shown %v, log %q; want one warning: %v", tt.list, tt.peer, shown(), log.String(), tt.warns)
 		}
-		if now = now.Add(time.Hour); g.SawLoopback() {
+		if now = now.Add(time.Hour); shown() {
 			t.Errorf("%q from %s: still shown after an hour", tt.list, tt.peer)
 		}
 	}

@@ -1,0 +1,127 @@
+package warning
+
+// Kind is one row of the table of warnings.
+type Kind struct {
+	Code string // on the wire between versions, and the label of a metric: never change one
+	Log  string // the message in the log
+	Cure string
+	// Status is the text in the status, with the placeholders {nodes}, {subjects} and {cure}. It is "" if ordinary clients cause the
+	// warning at a sound node, or if a stranger could keep dangerous advice on. Only the log and the metric show it then.
+	Status string
+	Named  int    // the most subjects that the status names; 0 means 32
+	Check  string // the text in the health check trusted_proxies, or ""
+
+	once, always bool // the log names a subject only when its warning begins, or for each request; the default is once a minute
+	ofSettings   bool // new live settings end the warning
+	index        int
+}
+
+// Kinds lists all warnings in the order in which the status and the health check show them.
+var Kinds []*Kind
+
+func declare(k Kind) *Kind {
+	k.index = len(Kinds)
+	Kinds = append(Kinds, &k)
+	return &k
+}
+
+const (
+	untrustedCheck = "an address that is not in trusted_proxies sends headers like X-Forwarded-For, which are ignored, " +
+		"or a balancer sends the PROXY protocol unexpectedly; the log names it"
+	pathlessLog    = "forward-auth checks are refused, because no route can be matched"
+	pathlessStatus = "{nodes} refused forward-auth checks in the last ten minutes, because {cure}. The log names the sender"
+	upgradeLog     = "a request goes to the upstream without its Upgrade header"
+	renameCure     = "if your application needs this header, give it another name (docs/protect/gateway.md#prepare-your-application)"
+)
+
+// The warnings. Those about a route have its name as their subject.
+var (
+	UntrustedHeaders = declare(Kind{
+		Code: "untrusted_headers", Check: untrustedCheck,
+		Log: "headers that describe a client are ignored, because their sender is not a trusted proxy",
+	})
+	UnexpectedProxyProtocol = declare(Kind{
+		Code: "unexpected_proxy_protocol", Check: untrustedCheck,
+		Log:  "a balancer sends the PROXY protocol, which this node does not expect from it, so its connections fail",
+		Cure: "if the balancer is yours, list it in trusted_proxies, set http.proxy_protocol = true, and restart the node",
+	})
+	WrongHeader = declare(Kind{
+		Code:  "wrong_forwarded_header",
+		Log:   "a trusted proxy names its clients only in a header that is ignored, so they all share its address",
+		Check: "a trusted proxy does not send the header that forwarded_header names, so its clients share one address; the log names it",
+	})
+	LoopbackClient = declare(Kind{
+		Code:  "loopback_client",
+		Log:   "a trusted proxy names a loopback address as the client; if that is a hop inside the proxy, all its clients share this address",
+		Check: "a trusted proxy names a loopback address as the client, so its clients may share one address; the log names it",
+	})
+	OuterProxy = declare(Kind{
+		Code: "outer_proxy", Named: 3, // a CDN has many addresses
+		Log:    "an address that is not trusted forwards for many clients, so they all count as that address; if it is your proxy or CDN, trust it",
+		Cure:   "If that is your proxy or CDN, add its networks to trusted_proxies",
+		Status: "many clients came through {subjects} in the last ten minutes, and they share the limits of such an address. {cure}",
+		Check:  "an address that is not in trusted_proxies forwards for many clients, so they share its limits; the log names it",
+	})
+
+	// The sender of a check gets these cures too, so they quote nothing of it.
+	CheckUntrusted = declare(Kind{
+		Code: "check_untrusted", Log: pathlessLog, Status: pathlessStatus,
+		Cure: "the sender of the check is not trusted to describe a request: if it is your proxy, add its address to trusted_proxies",
+	})
+	CheckWithoutURI = declare(Kind{
+		Code: "check_without_forwarded_uri", Log: pathlessLog, Status: pathlessStatus,
+		Cure: "X-Forwarded-Uri names no path: make the proxy send X-Forwarded-Uri, X-Forwarded-Method and X-Forwarded-Host " +
+			"straight to a node, or send X-Original-URL and X-Original-Method to /api/v1/auth/verify/nginx",
+	})
+	CheckWithoutURL = declare(Kind{
+		Code: "check_without_original_url", Log: pathlessLog, Status: pathlessStatus,
+		Cure: "X-Original-URL names no path: make the proxy send X-Original-URL (not -URI) and X-Original-Method " +
+			"straight to a node, or use X-Forwarded-Uri and X-Forwarded-Method at /api/v1/auth/verify",
+	})
+	PathlessChecks = []*Kind{CheckUntrusted, CheckWithoutURI, CheckWithoutURL}
+
+	RefusedPreflight = declare(Kind{
+		Code: "preflight_refused", ofSettings: true,
+		Log: "a CORS preflight was refused, so a web page on another origin cannot call this route",
+		Cure: "If the page is yours, list its origin in the route's cors.origins, and the gateway answers its preflights. " +
+			"If your application handles CORS itself, set forward_preflights = true in the route instead. Forward auth needs that second way, " +
+			"and anybody then gets the body of the application's response to a preflight (docs/protect/routes.md#web-pages-on-other-origins)",
+		Status: "{nodes} refused a web page's CORS preflight in the last ten minutes (route {subjects}). The log names its origin. {cure}",
+	})
+	MisdirectedCall = declare(Kind{
+		Code: "misdirected_call",
+		Log:  "an application got one of Sluice's own calls: if the call is meant for Sluice, send it to a host name that is in api_hosts",
+		Status: "{nodes} passed a request for one of Sluice's own endpoints to an application in the last ten minutes. " +
+			"If the request is meant for Sluice, send it to a host name that is in api_hosts. The log shows the endpoint and its host",
+	})
+	RouteFull      = declare(Kind{Code: "route_full", Log: "requests are refused, because a bound of the route is full"})
+	StreamsEvicted = declare(Kind{
+		Code: "streams_evicted", Log: "streams are ended for other callers, because one caller holds over a tenth of max_requests or max_websockets",
+	})
+	WebSocketOff = declare(Kind{Code: "websocket_off", once: true, Log: upgradeLog, Cure: "set websocket = true in the route"})
+	BadHandshake = declare(Kind{
+		Code: "websocket_handshake_incomplete", once: true, Log: upgradeLog,
+		Cure: "the handshake is incomplete: a balancer must use HTTP/1.1, and forward Upgrade and Connection",
+	})
+	OtherUpgrade = declare(Kind{
+		Code: "upgrade_dropped", once: true, Log: upgradeLog,
+		Cure: "the gateway upgrades only to WebSocket; other protocols need a proxy of your own (docs/protect/proxies.md)",
+	})
+	RequestHeaderRemoved = declare(Kind{
+		Code: "request_header_removed", once: true, Cure: renameCure,
+		Log: "a request's header does not reach the application, because its name is reserved",
+	})
+	ResponseHeaderRemoved = declare(Kind{
+		Code: "response_header_removed", once: true, Cure: renameCure,
+		Log: "a response's header does not reach the client, because its name is reserved",
+	})
+
+	HoldWithoutRoute = declare(Kind{
+		Code: "hold_without_route", ofSettings: true,
+		Log:  "a hold reserves nothing under a policy with routes, so its settlement will not charge that policy",
+		Cure: "the call of keys/verify has no route: name route and method in it",
+	})
+	// These two have no text for the status, which compares such requests with the others of their route.
+	MissedTag   = declare(Kind{Code: "tag_without_price", Log: "a response has matched no price with tags"})
+	NoFinalCost = declare(Kind{Code: "no_final_cost", always: true, Log: "request ended without a final cost"})
+)

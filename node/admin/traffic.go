@@ -1,0 +1,91 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"sluice/authapi"
+	"sluice/authapi/explain"
+	refused "sluice/authapi/refusal"
+	"sluice/authapi/warning"
+	"sluice/node/datadir"
+	"sluice/node/logging"
+	"sluice/node/peer"
+)
+
+func (f *findings) setWarnings(api *authapi.Server) {
+	f.Warnings = map[string][]string{}
+	for _, kind := range warning.Kinds {
+		for _, subject := range api.Warnings().Subjects(kind) {
+			if kind.Status != "" {
+				f.Warnings[kind.Code] = append(f.Warnings[kind.Code], logging.Clip(subject, maxUpstreamText))
+			}
+		}
+	}
+	f.ProxyMistakes, f.MisdirectedCalls = api.ProxyMistakes(), api.MisdirectedCalls()
+	f.RefusedPreflights, f.OuterProxies = f.Warnings[warning.RefusedPreflight.Code], f.Warnings[warning.OuterProxy.Code]
+}
+
+// subjects is [warning.Recorder.Subjects] for a member of any release.
+func (f findings) subjects(kind *warning.Kind) []string {
+	switch {
+	case kind == warning.RefusedPreflight && f.RefusedPreflights != nil:
+		return f.RefusedPreflights
+	case kind == warning.OuterProxy && f.OuterProxies != nil:
+		return f.OuterProxies
+	case kind == warning.MisdirectedCall && f.MisdirectedCalls, slices.Contains(f.ProxyMistakes, kind.Cure):
+		return []string{""}
+	}
+	return f.Warnings[kind.Code]
+}
+
+// trafficWarnings returns one text for each kind of warning that members report.
+func (v survey) trafficWarnings() (texts []string) {
+	for _, kind := range warning.Kinds {
+		var nodes, subjects []string
+		for _, n := range v.Nodes {
+			if found := v.seen[n.ID].found.subjects(kind); found != nil {
+				nodes, subjects = append(nodes, nameOf(&n)), append(subjects, found...)
+			}
+		}
+		if nodes != nil && kind.Status != "" {
+			texts = append(texts, warningText(kind, nodes, subjects))
+		}
+	}
+	return texts
+}
+
+func warningText(kind *warning.Kind, nodes, subjects []string) string {
+	subjects, most := slices.Compact(slices.Sorted(slices.Values(subjects))), cmp.Or(kind.Named, 32)
+	named := strings.Join(subjects[:min(len(subjects), most)], ", ")
+	if len(subjects) > most {
+		named += fmt.Sprintf(" and %d more", len(subjects)-most)
+	}
+	return strings.NewReplacer("{nodes}", distinctNames(nodes), "{subjects}", named, "{cure}", kind.Cure).Replace(kind.Status)
+}
+
+// noteOuterProxy adds a note to an answer that an untrusted proxy before the trusted ones may explain. Only operators may get it.
+func (a *Inquiry) noteOuterProxy(ctx context.Context, answer *explain.Answer) {
+	ofAddress := answer.Subject.Kind == "address"
+	if !ofAddress && len(answer.Refusals) == 0 {
+		return
+	}
+	names := a.membership.NodeNames()
+	answering := slices.DeleteFunc(slices.Clone(a.membership.Members()), func(m datadir.Member) bool {
+		return slices.Contains(answer.MissingNodes, cmp.Or(names[m.ID], m.ID)) // the operator would wait for it again
+	})
+	var addresses []string
+	for _, reply := range peer.AskAll(ctx, a.network.Client(), answering, pathFindings, struct{}{}, maxFindingsReply, a.serveFindings) {
+		addresses = append(addresses, reply.Value.subjects(warning.OuterProxy)...)
+	}
+	// An address without refusals may be a client behind the proxy, whose refusals are kept under the proxy's address.
+	addresses = slices.DeleteFunc(addresses, func(address string) bool {
+		return len(answer.Refusals) > 0 && !slices.ContainsFunc(answer.Refusals, func(r refused.Refusal) bool { return r.Address == address })
+	})
+	if len(addresses) > 0 {
+		answer.Subject.Note = strings.TrimPrefix(answer.Subject.Note+"; "+warningText(warning.OuterProxy, nil, addresses), "; ")
+	}
+}
