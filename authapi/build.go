@@ -88,7 +88,7 @@ func (s *Server) buildEdge() (err error) {
 	}
 	s.credentials, err = credential.New(credential.Config{
 		State: cfg.State, Limits: cfg.Limits, Sealer: cfg.Sealer, IssuerDir: cfg.IssuerDir, Logger: cfg.Logger,
-		Auth: cfg.Auth, HTTP: listener,
+		Warnings: s.warnings, Auth: cfg.Auth, HTTP: listener,
 	})
 	if err != nil {
 		return err

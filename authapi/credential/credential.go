@@ -33,6 +33,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
+	"sluice/authapi/warning"
 	"sluice/raftfsm/state"
 )
 
@@ -42,8 +43,9 @@ type Config struct {
 	Limits policy.Limits
 	Sealer Sealer
 
-	IssuerDir string       // where the keys of other issuers are stored; "": they are not stored
-	Logger    *slog.Logger // nil: discards
+	IssuerDir string            // where the keys of other issuers are stored; "": they are not stored
+	Logger    *slog.Logger      // nil: discards
+	Warnings  *warning.Recorder // may be nil
 
 	Auth apiconfig.Auth
 	HTTP apiconfig.HTTP
@@ -86,7 +88,9 @@ func New(cfg Config) (*Store, error) {
 		s.importedPrefixes = append(s.importedPrefixes, []byte(prefix))
 	}
 	s.tokens = newTokens(cfg)
-	s.issuers = issuer.New(issuer.Config{Own: s.tokens.issuer, Dir: cfg.IssuerDir, Logger: cfg.Logger, NoCache: cfg.Auth.NoCredentialCache})
+	s.issuers = issuer.New(issuer.Config{
+		Own: s.tokens.issuer, Dir: cfg.IssuerDir, Logger: cfg.Logger, Warnings: cfg.Warnings, NoCache: cfg.Auth.NoCredentialCache,
+	})
 	return s, nil
 }
 

@@ -79,6 +79,9 @@ func (e *Edge) serve(c *Call) error {
 // dispatch admits or refuses a request by its kind, and runs its handler.
 func (e *Edge) dispatch(c *Call) error {
 	c.to = e.classify(c.arrival())
+	if !c.Client.Trusted && !c.to.isProbe() {
+		e.acceptor.WatchPeer(c.Header, &c.Client, c.Now)
+	}
 	switch to := &c.to; to.kind {
 	// These are always refused.
 	case KindBlocked:

@@ -32,13 +32,14 @@ type billing struct {
 	src       *streamedBody // nil unless the response's body is read through the billing
 	confirmed atomic.Bool   // the request asks to subscribe, and the response's first event has confirmed that
 
-	mu           sync.Mutex   // guards what follows
-	response     price.Answer // its Body is nil unless it is being read
-	sized        bool         // the response has a Content-Length
-	drained      int64        // bytes that were read after the client had gone
-	drain        *time.Timer  // runs once the client has gone
-	cancels      bool         // the response ends when the client goes
-	unwatchLease func() bool  // nil unless the request has slots
+	mu           sync.Mutex    // guards what follows
+	response     price.Answer  // its Body is nil unless it is being read
+	read         *price.Answer // response, once its body is closed
+	sized        bool          // the response has a Content-Length
+	drained      int64         // bytes that were read after the client had gone
+	drain        *time.Timer   // runs once the client has gone
+	cancels      bool          // the response ends when the client goes
+	unwatchLease func() bool   // nil unless the request has slots
 }
 
 // follow gives the exchange its billing.
@@ -227,6 +228,7 @@ func (b *billing) stopReading(complete bool) policy.Ending {
 	if a.Complete && b.src != nil {
 		a.Trailer = b.src.trailer.clone()
 	}
+	b.read = &a
 	return policy.Ending{Kind: policy.Answered, Status: a.Status, Answer: &a, Tag: b.x.route.Tagger.Tag(&a)}
 }
 
@@ -261,6 +263,9 @@ func (b *billing) finish(complete bool) {
 	if _, first := b.x.gateway.billings.LoadAndDelete(b); first && b.requestID != "" {
 		r, miss := b.x.route, policy.MissedTag(b.admission)
 		r.defaults.note(b, miss, r.gateway.clock())
+		if price.BelowZero(b.read) {
+			r.gateway.cfg.Warnings.Report(warning.NegativeCost, r.Name, func() []any { return []any{"route", r.Name, "request_id", b.requestID} })
+		}
 		if miss.Units > 0 {
 			r.gateway.cfg.Warnings.Report(warning.MissedTag, r.Name, func() []any {
 				return []any{"route", r.Name, "request_id", b.requestID, "cause", missText(miss)}

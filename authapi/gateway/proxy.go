@@ -85,6 +85,7 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 		kept = true
 	}
 	responded = true
+	x.noteEdit(c, a.status)
 	fit := r.fitOf(c, a)
 	x.responded(c, out, fit != passOn)
 	if kept {

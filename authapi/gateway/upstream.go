@@ -71,6 +71,7 @@ type upstream struct {
 
 	health   health
 	streak   streak
+	edits    refusedEdits
 	holdings holdings
 }
 

@@ -27,6 +27,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"sluice/authapi/warning"
 )
 
 var (
@@ -68,10 +70,11 @@ const (
 
 // Config is what New needs.
 type Config struct {
-	Own     string       // the iss of this cluster's tokens
-	Dir     string       // where keys are kept across restarts; "": nowhere
-	Logger  *slog.Logger // nil: discards
-	NoCache bool         // check every signature every time
+	Own      string            // the iss of this cluster's tokens
+	Dir      string            // where keys are kept across restarts; "": nowhere
+	Logger   *slog.Logger      // nil: discards
+	Warnings *warning.Recorder // may be nil
+	NoCache  bool              // check every signature every time
 }
 
 // Registry holds the issuers in force. It is safe for concurrent use.
@@ -154,6 +157,7 @@ func (r *Registry) entryLocked(s Settings, old *entry) *entry {
 	e := &entry{Settings: s}
 	if old != nil && old.sameKeySource(&s) {
 		e.keys = old.keys
+		e.keys.optional.Store(s.keysOptional())
 	} else {
 		ctx, stop := context.WithCancel(r.ctx)
 		e.keys = newKeySet(&s, r.cfg, stop)
@@ -258,6 +262,7 @@ type Count struct {
 	FetchedAt                             int64 // Unix seconds of the last successful fetch; 0: never
 	Fetches, FetchFailures                uint64
 	Introspections, IntrospectionFailures uint64
+	KeysFailing                           bool // the last fetch has brought no usable key
 }
 
 // Counts returns the figures of all issuers, in the order of the settings.
@@ -268,6 +273,7 @@ func (r *Registry) Counts() (list []Count) {
 			Issuer: e.Issuer, Keys: len(*k.keys.Load()), FetchedAt: k.fetchedAt.Load(),
 			Fetches: k.fetches.total.Load(), FetchFailures: k.fetches.failed.Load(),
 			Introspections: k.introspections.total.Load(), IntrospectionFailures: k.introspections.failed.Load(),
+			KeysFailing: k.trouble.on.Load(),
 		})
 	}
 	return list

@@ -53,6 +53,8 @@ type keySet struct {
 	fetchedAt               atomic.Int64
 	waiting                 atomic.Int64
 	fetches, introspections outcomes
+	optional                atomic.Bool // see Settings.keysOptional
+	trouble                 trouble
 
 	wake     chan struct{} // tells run that a token has set fetching
 	mu       sync.Mutex
@@ -85,6 +87,8 @@ func newKeySet(s *Settings, cfg Config, stop context.CancelFunc) *keySet {
 		issuer: s.Issuer, discover: s.JWKSURL == "", url: s.JWKSURL, tokenFile: s.JWKSTokenFile, interval: s.RefreshInterval, client: newClient(s),
 		log: cfg.Logger.With("issuer", s.Issuer), stop: stop, wake: make(chan struct{}, 1),
 	}
+	ks.trouble.warnings = cfg.Warnings
+	ks.optional.Store(s.keysOptional())
 	ks.keys.Store(new(Keys))
 	ks.skipped.Store(new(map[string]string))
 	if s.JWKS != "" {
@@ -201,6 +205,7 @@ func (ks *keySet) run(ctx context.Context) {
 		<-ctx.Done() // introspection uses the client until then
 		return
 	}
+	defer ks.trouble.set(ks.issuer, nil)
 	var discovered time.Time
 	for retry := retryFirst; ; {
 		rediscover := ks.discover && (time.Since(discovered) >= ks.interval || ks.fetches.failing.Load())
@@ -211,6 +216,7 @@ func (ks *keySet) run(ctx context.Context) {
 		ks.mu.Lock()
 		if ctx.Err() == nil {
 			ks.fetches.note(ks.log, "keys", err)
+			ks.trouble.set(ks.issuer, ks.troubleAfter(err))
 		}
 		close(ks.fetching)
 		ks.fetching = nil
@@ -351,9 +357,6 @@ func (ks *keySet) use(document []byte, fetched time.Time) error {
 		return err
 	}
 	last := *ks.keys.Load()
-	if len(next) == 0 && (len(last) > 0 || ks.fetchedAt.Load() == 0) {
-		ks.log.Warn("issuer publishes no usable signature key, so none of its JWTs is valid")
-	}
 	known, kept := map[[3]string]*key{}, map[*key]bool{}
 	for _, k := range last {
 		known[k.identity()] = k

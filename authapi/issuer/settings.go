@@ -108,6 +108,9 @@ func (s *Settings) sameKeySource(other *Settings) bool {
 		s.RefreshInterval == other.RefreshInterval && s.CA.Equal(other.CA)
 }
 
+// keysOptional reports whether the issuer may have only opaque tokens, and so may publish no keys.
+func (s *Settings) keysOptional() bool { return s.Introspection.URL != "" && s.JWKSURL == "" }
+
 // Mistake is one wrong setting of an issuer.
 type Mistake struct {
 	Index   int    // in the list

@@ -36,6 +36,35 @@ const (
 
 // The warnings. Those about a route have its name as their subject.
 var (
+	IssuerFailing = declare(Kind{
+		Code: "issuer_keys_failing", once: true,
+		Log:    "a node gets no usable keys from an issuer, so it refuses the tokens whose key it does not have yet",
+		Cure:   "Check the issuer, its entry's issuer and jwks_url, and that the nodes can reach it",
+		Status: "{nodes} cannot fetch usable keys of the issuer {subjects}. Its tokens get a 401, unless their key was fetched earlier. {cure}",
+	})
+	UntrustedBalancer = declare(Kind{
+		Code: "untrusted_balancer", Named: 3,
+		Log: "an internal address forwards all its requests for other clients, but is not a trusted proxy, so they share its limits",
+		Cure: "If that is your load balancer or proxy, add its address to trusted_proxies in each node.toml, and restart the nodes one by one. " +
+			"Trust no other sender, because it could then choose its address",
+		Status: "several clients came through {subjects} in the last ten minutes. That address is not in trusted_proxies, so they share its limits. {cure}",
+	})
+	EditRefused = declare(Kind{
+		Code: "edited_bodies_refused", ofSettings: true,
+		Log: "an upstream refuses the streams to which Sluice has added stream_options, and none succeeds",
+		Cure: "If the upstream's error names stream_options, write include_usage = false in the route. " +
+			"A stream that states no cost then pays only for its events, and nothing for its input (docs/sell/charges.md#ask-for-the-usage)",
+		Status: "the upstream {subjects} responds with 400 or 422 to the streams from {nodes}, and none succeeds. " +
+			"Sluice has added stream_options to their bodies, because of include_usage. {cure}",
+	})
+	NegativeCost = declare(Kind{
+		Code: "negative_cost", ofSettings: true,
+		Log:  "the prices of a response's fields add up to less than zero, so the fields cost nothing",
+		Cure: "Compare cost_fields and cost_per_million with a real response. A negative price must not exceed the price of the field that includes its units",
+		Status: "the stated costs of a response added up to less than zero on {nodes} in the last ten minutes (route {subjects}), " +
+			"so its fields cost nothing. The log names the request. {cure}",
+	})
+
 	UntrustedHeaders = declare(Kind{
 		Code: "untrusted_headers", Check: untrustedCheck,
 		Log: "headers that describe a client are ignored, because their sender is not a trusted proxy",
@@ -46,13 +75,18 @@ var (
 		Cure: "if the balancer is yours, list it in trusted_proxies, set http.proxy_protocol = true, and restart the node",
 	})
 	WrongHeader = declare(Kind{
-		Code:  "wrong_forwarded_header",
-		Log:   "a trusted proxy names its clients only in a header that is ignored, so they all share its address",
-		Check: "a trusted proxy does not send the header that forwarded_header names, so its clients share one address; the log names it",
+		Code:   "wrong_forwarded_header",
+		Log:    "a trusted proxy names its clients only in a header that is ignored, so they all share its address",
+		Cure:   "Make the proxy send the header that forwarded_header names",
+		Status: "a trusted proxy named no client to {nodes} in the last ten minutes, so its clients share one address. The log names it. {cure}",
+		Check:  "a trusted proxy does not send the header that forwarded_header names, so its clients share one address; the log names it",
 	})
 	LoopbackClient = declare(Kind{
-		Code:  "loopback_client",
-		Log:   "a trusted proxy names a loopback address as the client; if that is a hop inside the proxy, all its clients share this address",
+		Code: "loopback_client",
+		Log:  "a trusted proxy names a loopback address as the client; if that is a hop inside the proxy, all its clients share this address",
+		Cure: "Make each hop inside the proxy pass on the address of its client",
+		Status: "a trusted proxy named a loopback address as the client to {nodes} in the last ten minutes, " +
+			"so its clients may share one address. The log names it. {cure}",
 		Check: "a trusted proxy names a loopback address as the client, so its clients may share one address; the log names it",
 	})
 	OuterProxy = declare(Kind{
@@ -94,9 +128,16 @@ var (
 		Status: "{nodes} passed a request for one of Sluice's own endpoints to an application in the last ten minutes. " +
 			"If the request is meant for Sluice, send it to a host name that is in api_hosts. The log shows the endpoint and its host",
 	})
-	RouteFull      = declare(Kind{Code: "route_full", Log: "requests are refused, because a bound of the route is full"})
+	RouteFull = declare(Kind{
+		Code: "route_full", ofSettings: true,
+		Log: "requests are refused, because a bound of the route is full",
+		Status: "{nodes} refused requests in the last ten minutes, because max_requests or max_websockets was reached (route {subjects}). " +
+			"The log names the caller that holds the most",
+	})
 	StreamsEvicted = declare(Kind{
-		Code: "streams_evicted", Log: "streams are ended for other callers, because one caller holds over a tenth of max_requests or max_websockets",
+		Code: "streams_evicted", ofSettings: true,
+		Log:    "streams are ended for other callers, because one caller holds over a tenth of max_requests or max_websockets",
+		Status: "{nodes} ended one caller's streams in the last ten minutes, to make room for others (route {subjects}). The log names the caller",
 	})
 	WebSocketOff = declare(Kind{Code: "websocket_off", once: true, Log: upgradeLog, Cure: "set websocket = true in the route"})
 	BadHandshake = declare(Kind{
@@ -118,8 +159,9 @@ var (
 
 	HoldWithoutRoute = declare(Kind{
 		Code: "hold_without_route", ofSettings: true,
-		Log:  "a hold reserves nothing under a policy with routes, so its settlement will not charge that policy",
-		Cure: "the call of keys/verify has no route: name route and method in it",
+		Log:    "a hold reserves nothing under a policy with routes, so its settlement will not charge that policy",
+		Cure:   "the call of keys/verify has no route: name route and method in it",
+		Status: "{nodes} opened holds in the last ten minutes that do not charge the policy {subjects}, because {cure}. The log names the key",
 	})
 	// These two have no text for the status, which compares such requests with the others of their route.
 	MissedTag   = declare(Kind{Code: "tag_without_price", Log: "a response has matched no price with tags"})

@@ -37,17 +37,22 @@ type row struct {
 }
 
 type sightings map[string]*sighting
-type sighting struct{ seen, logged atomic.Int64 }
+
+var none = &sightings{}
+
+type sighting struct{ seen, logged, holds atomic.Int64 }
 
 func apart(a, b int64) time.Duration { return time.Duration(a - b).Abs() } // a clock can be set back
 
-func (s *sighting) isOn(now int64) bool { return s != nil && apart(now, s.seen.Load()) <= Lasts }
+func (s *sighting) isOn(now int64) bool {
+	return s != nil && (apart(now, s.seen.Load()) <= Lasts || s.holds.Load() > 0)
+}
 
 // New returns a Recorder without warnings.
 func New(clock func() time.Time, log *slog.Logger) *Recorder {
 	r := &Recorder{clock: clock, log: log, rows: make([]row, len(Kinds))}
 	for i := range r.rows {
-		r.rows[i].subjects.Store(&sightings{})
+		r.rows[i].subjects.Store(none)
 	}
 	return r
 }
@@ -112,11 +117,46 @@ func (w *row) takeLine(k *Kind, s *sighting, now int64) bool {
 	return s.logged.CompareAndSwap(last, now) || k.always
 }
 
+// Hold is Report for a cause that no request has to show again. The warning stays until release is called, which must happen once.
+func (r *Recorder) Hold(k *Kind, subject string, fields func() []any) (release func()) {
+	r.Report(k, subject, fields)
+	s := r.find(k, subject)
+	if s == nil {
+		return func() {}
+	}
+	s.holds.Add(1)
+	return func() {
+		s.holds.Add(-1)
+		s.seen.Store(0)
+	}
+}
+
+// End ends a warning for one subject before its time.
+func (r *Recorder) End(k *Kind, subject string) {
+	if s := r.find(k, subject); s != nil {
+		s.seen.Store(0)
+	}
+}
+
+func (r *Recorder) find(k *Kind, subject string) *sighting {
+	if r == nil {
+		return nil
+	}
+	return (*r.rows[k.index].subjects.Load())[subject]
+}
+
+// EndAll ends a warning for all its subjects.
+func (r *Recorder) EndAll(k *Kind) {
+	if r != nil {
+		r.rows[k.index].subjects.Store(none)
+	}
+}
+
 // SettingsChanged ends the warnings that new settings may have cured, so that a cure shows at once.
 func (r *Recorder) SettingsChanged() {
 	for _, k := range Kinds {
-		if r != nil && k.ofSettings {
-			r.rows[k.index].subjects.Store(&sightings{})
+		if k.ofSettings {
+			r.EndAll(k)
 		}
 	}
 }

@@ -139,8 +139,24 @@ func TestRecorder_NewSettingsEndOnlyTheirWarnings(t *testing.T) {
 func TestRecorder_NilIgnoresReports(t *testing.T) {
 	var r *warning.Recorder
 	r.SettingsChanged()
+	r.End(warning.OuterProxy, "")
+	r.Hold(warning.IssuerFailing, "", nil)()
 	r.Report(warning.OuterProxy, "", func() []any {
 		t.Error("a nil recorder has asked for a line of the log")
 		return nil
 	})
+}
+
+func TestRecorder_AHeldWarningLastsUntilItsLastRelease(t *testing.T) {
+	f := newFixture()
+	fields := func() []any { return nil }
+	first, second := f.Hold(warning.IssuerFailing, "a", fields), f.Hold(warning.IssuerFailing, "a", fields)
+	f.now = f.now.Add(24 * time.Hour)
+	f.SettingsChanged()
+	if first(); !f.IsOn(warning.IssuerFailing) {
+		t.Error("the warning has ended, although one holder is left")
+	}
+	if second(); f.IsOn(warning.IssuerFailing) {
+		t.Error("the warning has outlasted its holders")
+	}
 }

@@ -626,6 +626,52 @@ groups:
           action: "Check that there is a leader, and that disks have space. If sluice_proposals_waiting is at sluice_proposals_max, the leader's disk is too slow for the writes."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#requests-fail"
 
+      # A node fetches again within 30 seconds. "for" is shorter than that of SluiceCallersUnauthorized, so the cause fires first.
+      - alert: SluiceIssuerKeysFailing
+        expr: max by (job, issuer) (sluice_issuer_keys_failing) == 1
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The keys of {{ $labels.issuer }} cannot be fetched"
+          description: "Its tokens get a 401, unless their key was fetched earlier."
+          action: "sluice cluster status shows the error. Check the issuer, its jwks_url, and the nodes' way to it."
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#the-keys-of-an-issuer-cannot-be-fetched"
+
+      # The next three warnings stay for ten minutes after their last request.
+      - alert: SluiceBalancerUntrusted
+        expr: max by (job) (sluice_warning{code="untrusted_balancer"}) == 1
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "A balancer seems to be missing in trusted_proxies"
+          description: "An internal address forwards all its requests for other clients, so they share its limits."
+          action: "sluice cluster status names the address. If it is your balancer, add it to trusted_proxies, and restart the nodes one by one."
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-load-balancer-gets-errors"
+
+      - alert: SluiceEditedBodiesRefused
+        expr: max by (job) (sluice_warning{code="edited_bodies_refused"}) == 1
+        for: 2m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "An upstream refuses all streams that Sluice has edited"
+          description: "Sluice adds stream_options to their bodies, and the upstream responds with 400 or 422."
+          action: "sluice cluster status names the upstream, the cure and its price."
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#an-upstream-fails"
+
+      - alert: SluiceCostNegative
+        expr: max by (job) (sluice_warning{code="negative_cost"}) == 1
+        for: 2m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Responses are free, because their costs add up to less than zero"
+          description: "A negative price in cost_per_million outweighs the other fields."
+          action: "sluice cluster status names the route. Compare its prices with a real response."
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#answers-state-no-cost"
+
       # If you have removed all routes on purpose, silence this alert. It ends after a day.
       - alert: SluiceRoutesGone
         expr: max by (job) (sluice_outage{code="routes_gone"}) == 1

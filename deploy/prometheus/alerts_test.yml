@@ -1335,3 +1335,27 @@ tests:
               description: "100% of the requests that are charged after the response had an estimated or waived cost in the last 15 minutes."
               action: "Run sluice key usage --policy NAME --by owner --since 1h, and read the unstated columns. If many customers have them, check the upstream and refund them. If one customer has most, look for abuse."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#answers-state-no-cost"
+  - name: a warning rings once for the cluster, unless a stranger can cause it
+    interval: 1m
+    input_series:
+      - {series: 'sluice_issuer_keys_failing{job="sluice",instance="a",issuer="https://login.example.com"}', values: '1x20'}
+      - {series: 'sluice_issuer_keys_failing{job="sluice",instance="b",issuer="https://login.example.com"}', values: '1x20'}
+      - {series: 'sluice_issuer_keys_failing{job="sluice",instance="a",issuer="https://brief.example.com"}', values: '0 1 0x18'}
+      - {series: 'sluice_warning{job="sluice",instance="a",code="untrusted_balancer"}', values: '1x20'}
+      - {series: 'sluice_warning{job="sluice",instance="b",code="untrusted_balancer"}', values: '1x20'}
+      - {series: 'sluice_warning{job="sluice",instance="a",code="edited_bodies_refused"}', values: '1x20'}
+      - {series: 'sluice_warning{job="sluice",instance="a",code="negative_cost"}', values: '1x20'}
+      - {series: 'sluice_warning{job="sluice",instance="a",code="untrusted_headers"}', values: '1x20'}
+      - {series: 'sluice_warning{job="sluice",instance="a",code="outer_proxy"}', values: '1x20'}
+    promql_expr_test:
+      - eval_time: 1m
+        expr: 'count by (alertname, issuer) (ALERTS{alertstate="firing"})'
+        exp_samples:
+          - {labels: '{alertname="SluiceIssuerKeysFailing",issuer="https://login.example.com"}', value: 1}
+      - eval_time: 16m
+        expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        exp_samples:
+          - {labels: '{alertname="SluiceIssuerKeysFailing"}', value: 1}
+          - {labels: '{alertname="SluiceBalancerUntrusted"}', value: 1}
+          - {labels: '{alertname="SluiceEditedBodiesRefused"}', value: 1}
+          - {labels: '{alertname="SluiceCostNegative"}', value: 1}

@@ -67,8 +67,8 @@ func warningText(kind *warning.Kind, nodes, subjects []string) string {
 	return strings.NewReplacer("{nodes}", distinctNames(nodes), "{subjects}", named, "{cure}", kind.Cure).Replace(kind.Status)
 }
 
-// noteOuterProxy adds a note to an answer that an untrusted proxy before the trusted ones may explain. Only operators may get it.
-func (a *Inquiry) noteOuterProxy(ctx context.Context, answer *explain.Answer) {
+// noteProxies adds a note to an answer that an untrusted proxy may explain. Only operators may get it.
+func (a *Inquiry) noteProxies(ctx context.Context, answer *explain.Answer) {
 	ofAddress := answer.Subject.Kind == "address"
 	if !ofAddress && len(answer.Refusals) == 0 {
 		return
@@ -77,15 +77,18 @@ func (a *Inquiry) noteOuterProxy(ctx context.Context, answer *explain.Answer) {
 	answering := slices.DeleteFunc(slices.Clone(a.membership.Members()), func(m datadir.Member) bool {
 		return slices.Contains(answer.MissingNodes, cmp.Or(names[m.ID], m.ID)) // the operator would wait for it again
 	})
-	var addresses []string
-	for _, reply := range peer.AskAll(ctx, a.network.Client(), answering, pathFindings, struct{}{}, maxFindingsReply, a.serveFindings) {
-		addresses = append(addresses, reply.Value.subjects(warning.OuterProxy)...)
-	}
-	// An address without refusals may be a client behind the proxy, whose refusals are kept under the proxy's address.
-	addresses = slices.DeleteFunc(addresses, func(address string) bool {
-		return len(answer.Refusals) > 0 && !slices.ContainsFunc(answer.Refusals, func(r refused.Refusal) bool { return r.Address == address })
-	})
-	if len(addresses) > 0 {
-		answer.Subject.Note = strings.TrimPrefix(answer.Subject.Note+"; "+warningText(warning.OuterProxy, nil, addresses), "; ")
+	replies := peer.AskAll(ctx, a.network.Client(), answering, pathFindings, struct{}{}, maxFindingsReply, a.serveFindings)
+	for _, kind := range []*warning.Kind{warning.UntrustedBalancer, warning.OuterProxy} {
+		var addresses []string
+		for _, reply := range replies {
+			addresses = append(addresses, reply.Value.subjects(kind)...)
+		}
+		// An address without refusals may be a client behind the proxy, whose refusals are kept under the proxy's address.
+		addresses = slices.DeleteFunc(addresses, func(address string) bool {
+			return len(answer.Refusals) > 0 && !slices.ContainsFunc(answer.Refusals, func(r refused.Refusal) bool { return r.Address == address })
+		})
+		if len(addresses) > 0 {
+			answer.Subject.Note = strings.TrimPrefix(answer.Subject.Note+"; "+warningText(kind, nil, addresses), "; ")
+		}
 	}
 }

@@ -14,7 +14,7 @@
 // choose their address. The header is read in the connection's goroutine, so a slow peer delays no other.
 //
 // Forwarding headers from untrusted peers usually mean that a proxy is missing from the settings, so they are counted and
-// logged (strangers.go). They never affect readiness, because any client can send them.
+// logged (strangers.go). They never affect readiness, because any client can send them. The status needs more evidence (balancer.go).
 package conn
 
 import (
@@ -52,6 +52,7 @@ type Acceptor struct {
 	malformed malformed
 	strangers [len(strangerSources)]atomic.Uint64
 	outer     [outerSlots]outerSlot
+	balancers balancers
 	http2     sync.Once // see noteHTTP2
 }
 

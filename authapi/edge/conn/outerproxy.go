@@ -32,6 +32,8 @@ type outerSlot struct {
 	clients [outerClients]uint32
 	found   int
 	name    string // addr as text, once all clients are found
+
+	pausedUntil time.Time // see pause
 }
 
 var outerSeed = maphash.MakeSeed()
@@ -40,27 +42,32 @@ func hashAddr(addr netip.Addr) uint32 {
 	return uint32(maphash.Comparable(outerSeed, addr.As16()))
 }
 
-// add notes that proxy has named client. If it has named enough clients to look like a proxy, add returns its address as text.
-func (s *outerSlot) add(proxy, client netip.Addr, now time.Time) string {
+// add notes that proxy has named the client with this hash. Once it has named enough clients, at most outerClients, add returns its
+// address as text.
+func (s *outerSlot) add(proxy netip.Addr, client uint32, enough int, now time.Time) string {
 	// All requests may come through one proxy, and none of them may wait for the others.
 	if !s.mu.TryLock() {
 		return ""
 	}
 	defer s.mu.Unlock()
 	if now.Sub(s.since).Abs() > warning.Lasts {
-		s.addr, s.since, s.found, s.name = proxy, now, 0, ""
+		s.addr, s.since, s.found, s.name, s.pausedUntil = proxy, now, 0, "", time.Time{}
 	}
 	if s.addr != proxy {
 		return ""
 	}
-	if hash := hashAddr(client); s.found < outerClients && !slices.Contains(s.clients[:s.found], hash) {
-		s.clients[s.found] = hash
-		if s.found++; s.found == outerClients {
+	if s.found < enough && !slices.Contains(s.clients[:s.found], client) {
+		s.clients[s.found] = client
+		s.found++
+		if s.found == enough {
 			s.name = proxy.String()
 		}
 	}
 	if s.name != "" {
 		s.since = now
+	}
+	if now.Before(s.pausedUntil) {
+		return ""
 	}
 	return s.name
 }
@@ -77,7 +84,8 @@ func (ac *Acceptor) noteOuter(proxy netip.Addr, before []byte) {
 	if !ok || ofOffice {
 		return
 	}
-	if name := ac.outer[hashAddr(proxy)%outerSlots].add(proxy, client, ac.clock()); name != "" {
+	name := ac.outer[hashAddr(proxy)%outerSlots].add(proxy, hashAddr(client), outerClients, ac.clock())
+	if name != "" {
 		ac.cfg.Warnings.Report(warning.OuterProxy, name, func() []any { return []any{"address", name, "setting", "trusted_proxies"} })
 	}
 }

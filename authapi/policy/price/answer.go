@@ -34,6 +34,10 @@ func Succeeded(a *Answer) bool {
 	return a != nil && a.Body != nil && a.Ended && a.delivers() && !a.dropped()
 }
 
+// BelowZero reports whether [Finder.Judge] has found that the priced fields of a finished success add up to less than zero. Text that
+// a client may have dictated does not count. a may be nil.
+func BelowZero(a *Answer) bool { return Succeeded(a) && a.Body.structured() && a.Body.belowZero }
+
 // delivers reports whether the answer is a success that can have a body.
 func (a *Answer) delivers() bool {
 	bodiless := a.Head || a.Status == http.StatusNoContent || a.Status == http.StatusResetContent

@@ -22,6 +22,8 @@ type Body struct {
 	inflated int64          // the bytes that it has produced
 	damaged  bool           // it has failed, and not just because its input ended early
 	done     chan struct{}  // closed when it has ended
+
+	belowZero bool // the priced fields of some finder add up to less than zero
 }
 
 // NewBody returns the Body for an answer with the header h. tagger may be nil. The caller must call Close.

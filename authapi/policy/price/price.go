@@ -170,6 +170,7 @@ func (m *Finder) sum(b *Body) (cost int64, most float64) {
 			millionths.Add(&millionths, exact.Mul(exact, big.NewRat(m.prices[i], 1)))
 		}
 	}
+	b.belowZero = b.belowZero || millionths.Sign() < 0
 	if millionths.Sign() > 0 {
 		cost = wholeUnits(&millionths)
 	}

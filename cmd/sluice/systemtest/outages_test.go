@@ -2,6 +2,7 @@ package systemtest
 
 import (
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
@@ -15,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/authapi/credential"
 	"sluice/limiter/longtest"
 	"sluice/node/adminapi"
@@ -314,6 +316,33 @@ func TestOutages_Long(t *testing.T) {
 		}
 		o.wantFirst("")
 		o.wantStatus("")
+	})
+	trial("an issuer's keys cannot be fetched", func(t *testing.T) {
+		o, issuer := startOutageTrial(t, newInitCluster(t), 1, 2), issuertest.Start(t, issuertest.Okta)
+		o.apply(fmt.Sprintf("[[auth.issuers]]\nissuer = %q\naudience = 'orders-api'\njwks_url = %q\n", issuer.Name, issuer.JWKSURL+"x"))
+		o.wantFirst("SluiceIssuerKeysFailing")
+		var named []string
+		if err := o.p.get("/api/v1/label/issuer/values?match[]=ALERTS", &named); err != nil || !slices.Equal(named, []string{issuer.Name}) {
+			t.Errorf("the alert names %q (%v), want %s", named, err, issuer.Name)
+		}
+	})
+	trial("a flood of bad tokens", func(t *testing.T) {
+		o := startOutageTrial(t, newInitCluster(t, `SLUICE_TRUSTED_PROXIES=["127.0.0.1/32"]`), 1, 2)
+		issuer := issuertest.Start(t, issuertest.Okta)
+		o.apply(fmt.Sprintf("[[auth.issuers]]\nissuer = %q\naudience = 'orders-api'\n", issuer.Name))
+		part := func(format string, args ...any) string {
+			return base64.RawURLEncoding.EncodeToString(fmt.Appendf(nil, format, args...))
+		}
+		claims := part(`{"iss":%q,"aud":"orders-api","sub":"a","exp":%d}`, issuer.Name, time.Now().Add(time.Hour).Unix())
+		o.repeat(20*time.Millisecond, func(i int) request {
+			token := part(`{"alg":"RS256","kid":"made-up-%d"}`, i) + "." + claims + "." + part("%0256d", i)
+			return request{path: "/orders", token: token, address: newAddress()}
+		})
+		o.wantFirst("")
+		o.wantStatus("")
+		if got := issuer.Fetches.Load(); got < 5 {
+			t.Errorf("the keys were fetched %d times, so the tokens have not reached the check of their key", got)
+		}
 	})
 	trial("a stranger's flood", func(t *testing.T) {
 		o := startOutageTrial(t, newInitCluster(t, `SLUICE_TRUSTED_PROXIES=["127.0.0.1/32"]`), 1, 2)

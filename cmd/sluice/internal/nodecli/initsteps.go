@@ -23,6 +23,9 @@ func (c *InitCommand) printSteps(w io.Writer, nodes []*newNode) {
 	if len(nodes) == 1 {
 		fmt.Fprintln(w, "To add nodes later, run `sluice cluster grow` (docs/start/cluster.md#grow-into-a-cluster).")
 	}
+	if c.Nodes != nil && c.TrustedProxies == nil {
+		fmt.Fprintln(w, "A load balancer before these nodes needs --trusted-proxies, or trusted_proxies in each node.toml. Otherwise all visitors share its limits.")
+	}
 	fmt.Fprintln(w)
 
 	first := nodes[0]
