@@ -68,14 +68,15 @@ type Decision struct {
 	payer  *Payer // nil without a valid credential
 
 	// The three arrays have one entry for each policy: first the windows, then slots, balances and shadow policies.
-	policies  [mostCharges]*Limit
-	charges   [mostCharges]limiter.Charge
-	verdicts  [mostCharges]limiter.Verdict
-	n         int        // how many policies are enforced
-	windows   int        // how many of those are neither slots nor balances
-	shadows   int        // how many shadow policies have admitted the request
-	rates     subset     // the buffer of takeRates
-	admission *Admission // reused, unless it is kept
+	policies    [mostCharges]*Limit
+	charges     [mostCharges]limiter.Charge
+	verdicts    [mostCharges]limiter.Verdict
+	n           int        // how many policies are enforced
+	windows     int        // how many of those are neither slots nor balances
+	shadows     int        // how many shadow policies have admitted the request
+	wouldRefuse uint64     // has bit i set if set.shadow[i] would have refused it
+	rates       subset     // the buffer of takeRates
+	admission   *Admission // reused, unless it is kept
 
 	cost    int64 // of the route, or what a service states instead
 	sold    bool  // the request is for something that quotas pay for
@@ -111,6 +112,7 @@ func (d *Decision) Begin(limits Limits, set *Set, r *Request) {
 	d.n = 0
 	d.windows = 0
 	d.shadows = 0
+	d.wouldRefuse = 0
 	d.guardAt = 0
 	d.cost = 0
 	d.sold = false

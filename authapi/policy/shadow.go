@@ -2,6 +2,7 @@ package policy
 
 import (
 	"log/slog"
+	"math/bits"
 	"slices"
 	"strconv"
 	"sync"
@@ -114,7 +115,7 @@ func (s *Shadows) closed() bool {
 func (d *Decision) takeShadow(s *Shadows) {
 	counters := d.live.shadows.counters
 	of := d.subjectParts()
-	for _, configured := range d.set.shadow {
+	for i, configured := range d.set.shadow {
 		p := d.applied(configured)
 		if p == nil {
 			continue
@@ -138,6 +139,9 @@ func (d *Decision) takeShadow(s *Shadows) {
 			outcome = d.limits.Peek(*charge).Outcome
 		}
 		counters[p.index].note(outcome)
+		if outcome == limiter.Refused {
+			d.wouldRefuse |= 1 << i
+		}
 		if outcome == limiter.Admitted { // otherwise there would be no answer if the policy were enforced
 			it := d.addItem()
 			it.deferred = wouldWait
@@ -145,6 +149,15 @@ func (d *Decision) takeShadow(s *Shadows) {
 		}
 	}
 	d.subject = of.buf[:0] // the buffer may have grown
+}
+
+// AppendShadowRefusals appends the names of the shadow policies that would have refused the request. It leaves out a decision that is
+// made later: that one has to wait because other nodes still have units.
+func (d *Decision) AppendShadowRefusals(names []string) []string {
+	for rest := d.wouldRefuse; rest != 0; rest &= rest - 1 {
+		names = append(names, d.set.shadow[bits.TrailingZeros64(rest)].Name)
+	}
+	return names
 }
 
 // later makes a decision that has to wait in a new goroutine. So it does not wait for other decisions, and one commit can serve

@@ -1,12 +1,16 @@
 package policy_test
 
 import (
+	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/policy"
+	"sluice/authapi/refusal"
+	"sluice/authapi/requestlog"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -43,5 +47,41 @@ func TestShadow_WaitsOfOneCustomerHoldUpNoOther(t *testing.T) {
 	apitest.Eventually(t, "the other customer's decision", func() bool { return e.Server.ShadowCounts()[0].Admitted == 1 })
 	if now := e.Server.ShadowCounts()[0].Undecided; dropped == 0 || now != dropped {
 		t.Errorf("%d decisions of the flood are dropped, and %d in all; want some of the flood and no other", dropped, now)
+	}
+}
+
+func TestShadow_TheRecordNamesWhoWouldRefuse(t *testing.T) {
+	t.Parallel()
+	limits := map[string]int64{"strict": 1, "lenient": 3}
+	e := apitest.Start(t, func(c *authapi.Config) {
+		for _, name := range []string{"lenient", "strict"} {
+			c.Limit.Policies = append(c.Limit.Policies,
+				authapi.Policy{Name: name, By: []authapi.Dimension{authapi.ByKey}, Rule: apitest.Window(limits[name], 60), Shadow: true})
+		}
+	})
+	keys, sent := []string{e.PutKey(nil, "events:read"), e.PutKey(nil, "events:read"), e.PutKey(nil, "events:read")}, [3]int64{}
+	random := rand.New(rand.NewPCG(1, 0))
+	for range 15 {
+		i := random.IntN(len(keys))
+		sent[i]++
+		var want []string
+		for _, name := range []string{"lenient", "strict"} {
+			if sent[i] > limits[name] {
+				want = append(want, name)
+			}
+		}
+		a := e.VerifyBearer(keys[i])
+		e.Want(a, 200, "")
+		var records []requestlog.Record
+		apitest.Eventually(t, "the record", func() bool {
+			records = e.Server.RequestLog().Find(requestlog.Filter{Request: a.Header.Get("X-Request-Id")}, "", 1).Records
+			return len(records) == 1
+		})
+		if r := records[0]; !slices.Equal(r.ShadowRefusedBy, want) || r.RefusedBy != nil || r.Code != "" {
+			t.Errorf("request %d of a key: got %+v, want only the shadow refusals %q", sent[i], r, want)
+		}
+	}
+	if got := e.Server.Refusals(refusal.Filter{Mistakes: true}); len(got) > 0 {
+		t.Errorf("got the refusals %+v, want none", got)
 	}
 }

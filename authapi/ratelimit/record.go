@@ -3,6 +3,7 @@ package ratelimit
 import (
 	"errors"
 	"net/http"
+	"slices"
 	"time"
 
 	"sluice/authapi/gubernatorpb"
@@ -31,10 +32,13 @@ func (s *Service) recordDescriptors(began time.Time, statuses []DescriptorStatus
 		for i := range statuses {
 			st := &statuses[i]
 			spent := !over && st.Policy != "" && !st.Shadow && st.cost > 0
-			if st.Over() {
+			switch {
+			case st.Over():
 				entry.Refuse(st.Policy)
-			} else if spent {
+			case spent:
 				entry.Spend(st.Policy, st.cost)
+			case st.Shadow && st.Verdict.Outcome == limiter.Refused && !slices.Contains(entry.ShadowRefusedBy, st.Policy):
+				entry.ShadowRefusedBy = append(entry.ShadowRefusedBy, st.Policy)
 			}
 		}
 	})

@@ -69,7 +69,7 @@ type Entry struct {
 	Route, Code, Upstream                string
 	KeyID, UserID, OrganizationID, Owner string
 	Issuer                               string // of UserID; "" for this cluster
-	RefusedBy                            []string
+	RefusedBy, ShadowRefusedBy           []string
 	Costs                                []Cost
 	Setting                              web.Setting // that has refused or cut the request
 	Terms                                PackedTerms
@@ -79,14 +79,15 @@ type Entry struct {
 
 // Reset empties e, and keeps its buffers.
 func (e *Entry) Reset() {
-	*e = Entry{RefusedBy: e.RefusedBy[:0], Costs: e.Costs[:0], encoded: e.encoded[:0]}
+	*e = Entry{RefusedBy: e.RefusedBy[:0], ShadowRefusedBy: e.ShadowRefusedBy[:0], Costs: e.Costs[:0], encoded: e.encoded[:0]}
 }
 
 // Clone returns a copy of e that shares no memory with e or with the request.
 func (e *Entry) Clone() Entry {
 	c := *e
 	c.ID, c.Method, c.Host, c.Path = bytes.Clone(e.ID), bytes.Clone(e.Method), bytes.Clone(e.Host), bytes.Clone(e.Path)
-	c.RefusedBy, c.Costs, c.encoded = slices.Clone(e.RefusedBy), slices.Clone(e.Costs), nil
+	c.RefusedBy, c.ShadowRefusedBy = slices.Clone(e.RefusedBy), slices.Clone(e.ShadowRefusedBy)
+	c.Costs, c.encoded = slices.Clone(e.Costs), nil
 	return c
 }
 
@@ -106,8 +107,8 @@ func (e *Entry) Spend(policy string, units int64) {
 	e.Costs[i].Units += units
 }
 
-// An encoded record begins with numbers at these offsets. Then come the setting, the texts, the names of RefusedBy after their count, and
-// the costs. A text follows its length. The form never leaves the process.
+// An encoded record begins with numbers at these offsets. Then come the setting, the texts, RefusedBy, ShadowRefusedBy and the costs.
+// A text follows its length, and a list its count. The form never leaves the process.
 const (
 	lengthAt   = 0 // of the whole record
 	numberAt   = 4
@@ -164,10 +165,7 @@ func (e *Entry) encode() []byte {
 		b = appendText(b, text)
 	}
 	b = appendText(b, e.Terms.encoded())
-	b = binary.LittleEndian.AppendUint16(b, uint16(len(e.RefusedBy)))
-	for _, policy := range e.RefusedBy {
-		b = appendText(b, policy)
-	}
+	b = appendList(appendList(b, e.RefusedBy), e.ShadowRefusedBy)
 	for i := range e.Costs {
 		c := &e.Costs[i]
 		b = appendText(appendText(b, c.Policy), c.Basis)
@@ -188,6 +186,23 @@ func cutText(b []byte) (text, rest []byte) {
 	return b[2:end], b[end:]
 }
 
+func appendList(b []byte, texts []string) []byte {
+	b = binary.LittleEndian.AppendUint16(b, uint16(len(texts)))
+	for _, text := range texts {
+		b = appendText(b, text)
+	}
+	return b
+}
+
+// cutList returns the texts of a list without their count.
+func cutList(b []byte) (texts, rest []byte) {
+	rest = b[2:]
+	for range binary.LittleEndian.Uint16(b) {
+		_, rest = cutText(rest)
+	}
+	return b[2 : len(b)-len(rest)], rest
+}
+
 func cutRecord(b []byte) (record, rest []byte) {
 	end := binary.LittleEndian.Uint32(b[lengthAt:])
 	return b[:end], b[end:]
@@ -206,6 +221,7 @@ type stored struct {
 	setting   []byte
 	texts     [texts][]byte
 	refusedBy []byte // texts
+	shadows   []byte // texts
 	costs     []byte // see cutCost
 }
 
@@ -219,12 +235,8 @@ func (s *stored) decode(record []byte) {
 	for i := range s.texts {
 		s.texts[i], rest = cutText(rest)
 	}
-	lists := rest[2:]
-	s.costs = lists
-	for range binary.LittleEndian.Uint16(rest) {
-		_, s.costs = cutText(s.costs)
-	}
-	s.refusedBy = lists[:len(lists)-len(s.costs)]
+	s.refusedBy, rest = cutList(rest)
+	s.shadows, s.costs = cutList(rest)
 }
 
 // client returns the zero address if the client is not known.

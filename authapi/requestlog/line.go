@@ -44,7 +44,8 @@ func (e *lineEncoder) append(b []byte, s *stored) []byte {
 	b = appendField(b, `,"issuer":`, s.texts[textIssuer])
 	b = appendField(b, `,"organization_id":`, s.texts[textOrganization])
 	b = appendField(b, `,"owner":`, s.texts[textOwner])
-	b = appendRefusedBy(b, s.refusedBy)
+	b = appendPolicies(b, `,"refused_by":[`, s.refusedBy)
+	b = appendPolicies(b, `,"shadow_refused_by":[`, s.shadows)
 	b = appendCosts(b, s.costs)
 	return append(b, "}\n"...)
 }
@@ -56,11 +57,12 @@ func appendMillis(b []byte, d time.Duration) []byte {
 	return append(b, '.', byte('0'+micros/100), byte('0'+micros/10%10), byte('0'+micros%10))
 }
 
-func appendRefusedBy(b, list []byte) []byte {
+// appendPolicies appends nothing for an empty list. name includes the comma, the colon and the bracket.
+func appendPolicies(b []byte, name string, list []byte) []byte {
 	if len(list) == 0 {
 		return b
 	}
-	for before := `,"refused_by":[`; len(list) > 0; before = "," {
+	for before := name; len(list) > 0; before = "," {
 		var policy []byte
 		policy, list = cutText(list)
 		b = appendString(append(b, before...), policy)

@@ -12,27 +12,28 @@ const timeFormat = "2006-01-02T15:04:05.000Z"
 //
 // Callers choose Method, Path and Owner, and other issuers choose UserID. These are valid UTF-8, but may have control characters.
 type Record struct {
-	Time           string   `json:"time"` // when the request ended
-	RequestID      string   `json:"request_id,omitempty"`
-	Node           string   `json:"node,omitempty"` // its name; set by the node that collects the records
-	Client         string   `json:"client,omitempty"`
-	Method         string   `json:"method,omitempty"`
-	Host           string   `json:"host,omitempty"`
-	Path           string   `json:"path,omitempty"`
-	Route          string   `json:"route,omitempty"` // the name of a configured route
-	Status         int      `json:"status"`
-	Code           string   `json:"code,omitempty"`    // of Sluice's own error; an upstream's error has none
-	Setting        string   `json:"setting,omitempty"` // that has refused or cut the request, with its value
-	DurationMS     float64  `json:"duration_ms"`
-	Bytes          int64    `json:"bytes,omitempty"`
-	Upstream       string   `json:"upstream,omitempty"`
-	KeyID          string   `json:"key_id,omitempty"`
-	UserID         string   `json:"user_id,omitempty"`
-	Issuer         string   `json:"issuer,omitempty"` // of UserID, unless that is this cluster; releases up to 0.10.0 omit it
-	OrganizationID string   `json:"organization_id,omitempty"`
-	Owner          string   `json:"owner,omitempty"`
-	RefusedBy      []string `json:"refused_by,omitempty"`
-	Costs          []Cost   `json:"costs,omitempty"`
+	Time            string   `json:"time"` // when the request ended
+	RequestID       string   `json:"request_id,omitempty"`
+	Node            string   `json:"node,omitempty"` // its name; set by the node that collects the records
+	Client          string   `json:"client,omitempty"`
+	Method          string   `json:"method,omitempty"`
+	Host            string   `json:"host,omitempty"`
+	Path            string   `json:"path,omitempty"`
+	Route           string   `json:"route,omitempty"` // the name of a configured route
+	Status          int      `json:"status"`
+	Code            string   `json:"code,omitempty"`    // of Sluice's own error; an upstream's error has none
+	Setting         string   `json:"setting,omitempty"` // that has refused or cut the request, with its value
+	DurationMS      float64  `json:"duration_ms"`
+	Bytes           int64    `json:"bytes,omitempty"`
+	Upstream        string   `json:"upstream,omitempty"`
+	KeyID           string   `json:"key_id,omitempty"`
+	UserID          string   `json:"user_id,omitempty"`
+	Issuer          string   `json:"issuer,omitempty"` // of UserID, unless that is this cluster; releases up to 0.10.0 omit it
+	OrganizationID  string   `json:"organization_id,omitempty"`
+	Owner           string   `json:"owner,omitempty"`
+	RefusedBy       []string `json:"refused_by,omitempty"`
+	ShadowRefusedBy []string `json:"shadow_refused_by,omitempty"` // the shadow policies that would have refused it
+	Costs           []Cost   `json:"costs,omitempty"`
 
 	Nanos int64  `json:"-" cbor:"nanos"`           // Time in Unix nanoseconds
 	Terms *Terms `json:"-" cbor:"terms,omitempty"` // see PackedTerms; releases up to 0.9.0 omit them
@@ -57,14 +58,19 @@ func (s *stored) record() Record {
 	if client := s.client(); client.IsValid() {
 		r.Client = client.String()
 	}
-	for rest := s.refusedBy; len(rest) > 0; {
-		var policy []byte
-		policy, rest = cutText(rest)
-		r.RefusedBy = append(r.RefusedBy, string(policy))
-	}
+	r.RefusedBy, r.ShadowRefusedBy = decodeList(s.refusedBy), decodeList(s.shadows)
 	for rest := s.costs; len(rest) > 0; {
 		policy, basis, units, next := cutCost(rest)
 		r.Costs, rest = append(r.Costs, Cost{Policy: string(policy), Units: units, Basis: string(basis)}), next
 	}
 	return r
+}
+
+func decodeList(b []byte) (texts []string) {
+	for len(b) > 0 {
+		var text []byte
+		text, b = cutText(b)
+		texts = append(texts, string(text))
+	}
+	return texts
 }

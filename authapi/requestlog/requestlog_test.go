@@ -35,7 +35,8 @@ func complete() *Entry {
 		Began: epoch, Ended: epoch.Add(1050 * time.Microsecond), Client: netip.MustParseAddr("2001:db8::1"), Status: 429, Bytes: 7,
 		ID: []byte("r1"), Method: []byte("GET"), Host: []byte("a.example:8080"), Path: []byte("/orders"),
 		Route: "shop", Code: "rate_limit_exceeded", Upstream: "http://10.0.0.1", KeyID: "key_1", UserID: "usr_1", OrganizationID: "org_1", Owner: "Zoë",
-		RefusedBy: []string{"a", "b"}, Costs: []Cost{{"a", 5, BasisFixed}, {"b", 0, BasisWaived}}, Setting: `a = "b"`,
+		RefusedBy: []string{"a", "b"}, ShadowRefusedBy: []string{"c"},
+		Costs: []Cost{{"a", 5, BasisFixed}, {"b", 0, BasisWaived}}, Setting: `a = "b"`,
 	}
 }
 
@@ -49,7 +50,7 @@ func TestTail_WritesEveryField(t *testing.T) {
 {"time":"2026-03-04T05:06:07.001Z","request_id":"r1","node":"node1","client":"2001:db8::1","method":"GET","host":"a.example:8080",` +
 		`"path":"/orders","route":"shop","status":429,"code":"rate_limit_exceeded","setting":"a = \"b\"",` +
 		`"duration_ms":1.050,"bytes":7,"upstream":"http://10.0.0.1",` +
-		`"key_id":"key_1","user_id":"usr_1","organization_id":"org_1","owner":"Zoë","refused_by":["a","b"],` +
+		`"key_id":"key_1","user_id":"usr_1","organization_id":"org_1","owner":"Zoë","refused_by":["a","b"],"shadow_refused_by":["c"],` +
 		`"costs":[{"policy":"a","units":5,"basis":"fixed"},{"policy":"b","units":0,"basis":"waived"}]}
 `
 	if string(got) != want {

@@ -96,6 +96,7 @@ interface RequestRecord {
   organization_id?: string;
   owner?: string;
   refused_by?: string[];
+  shadow_refused_by?: string[];
   setting?: string;
   costs?: { policy: string; units?: number; basis: string }[];
 }

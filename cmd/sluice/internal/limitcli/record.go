@@ -23,6 +23,9 @@ func writeRecord(w io.Writer, r *requestlog.Record) {
 	if r.Setting != "" {
 		fmt.Fprintf(w, "  because of %s\n", r.Setting)
 	}
+	for _, policy := range r.ShadowRefusedBy {
+		fmt.Fprintf(w, "  the shadow policy %s would have refused it\n", policy)
+	}
 	for _, cost := range r.Costs {
 		fmt.Fprintf(w, "  cost under %s: %d (%s)\n", cost.Policy, cost.Units, cost.Basis)
 		if cause := cost.Cause(); cause != "" {

@@ -195,7 +195,7 @@ func line(r *requestlog.Record) string {
 		shell.Word(r.Client), shell.Word(r.Method), shell.Word(r.Path),
 	}
 	for _, field := range [][2]string{
-		{"code", r.Code}, {"refused_by", strings.Join(r.RefusedBy, ",")}, {"route", r.Route},
+		{"code", r.Code}, {"refused_by", strings.Join(r.RefusedBy, ",")}, {"shadow_refused_by", strings.Join(r.ShadowRefusedBy, ",")}, {"route", r.Route},
 		{"key", r.KeyID}, {"owner", r.Owner}, {"user", r.UserID}, {"issuer", r.Issuer}, {"node", r.Node}, {"setting", r.Setting},
 	} {
 		if field[1] != "" {
