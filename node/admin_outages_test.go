@@ -86,8 +86,12 @@ func TestStatus_NamesANodeThatKeepsRestarting(t *testing.T) {
 	for _, tt := range []struct {
 		earlier int
 		ago     time.Duration
+		orderly bool // each earlier run was asked to stop
 		want    string
-	}{{4, 29 * time.Minute, "restarting"}, {3, time.Minute, ""}, {9, 31 * time.Minute, ""}} {
+	}{
+		{4, 29 * time.Minute, false, "restarting"}, {3, time.Minute, false, ""}, {8, 31 * time.Minute, false, ""},
+		{8, time.Minute, true, ""}, {9, 80 * time.Minute, true, "restarting"}, {12, 92 * time.Minute, true, ""},
+	} {
 		t.Run(fmt.Sprint(tt.earlier, " starts ", tt.ago, " ago"), func(t *testing.T) {
 			t.Parallel()
 			c := nodetest.New(t, 1, nodetest.WithConfig(nodetest.Admin))
@@ -95,8 +99,12 @@ func TestStatus_NamesANodeThatKeepsRestarting(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			for range tt.earlier {
-				if _, err := dir.NoteStart(time.Now().Add(-tt.ago), tt.earlier); err != nil {
+			for i := range tt.earlier {
+				_, err := dir.NoteStart(time.Now().Add(time.Duration(i)*time.Second-tt.ago), tt.earlier)
+				if err == nil && tt.orderly {
+					err = dir.NoteStop()
+				}
+				if err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -2,11 +2,11 @@ package node
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"sluice/authapi/edge/callers"
 	"sluice/node/adminapi"
+	"sluice/node/datadir"
 	"sluice/node/logging"
 	"sluice/node/problem"
 )
@@ -14,10 +14,13 @@ import (
 // This file finds the likely outages that no health check shows. The status and the alerts both read this one list.
 
 const (
-	// A node keeps restarting if it has started manyStarts times within startsWindow. An upgrade and its rollback need fewer. The
-	// window is long enough for Kubernetes, which waits up to five minutes between restarts.
+	// A node keeps restarting if it has started manyStarts times within startsWindow without having been asked to stop. The window is
+	// long enough for Kubernetes, which waits up to five minutes between restarts.
 	manyStarts   = 5
 	startsWindow = 30 * time.Minute
+	// Operators stop nodes on request, but so does a liveness probe. So such starts count too, if there are more of them.
+	manyOrderlyStarts   = 10
+	orderlyStartsWindow = 90 * time.Minute
 	// routesGoneFor is how long the loss of all routes is reported. The operator may have meant it.
 	routesGoneFor = 24 * time.Hour
 )
@@ -45,9 +48,41 @@ func (n *Node) callerStatus() *adminapi.CallerCounts {
 // noteStart records this start in the data directory.
 func (n *Node) noteStart() {
 	var err error
-	if n.starts, err = n.data.NoteStart(n.opts.clock(), manyStarts); err != nil {
+	if n.starts, err = n.data.NoteStart(n.opts.clock(), manyOrderlyStarts); err != nil {
 		n.log.Warn("this start is not recorded", "component", "storage", "error", err)
 	}
+}
+
+// noteStop records that the node was asked to stop.
+func (n *Node) noteStop() {
+	if err := n.data.NoteStop(); err != nil {
+		n.log.Warn("this stop is not recorded", "component", "storage", "error", err)
+	}
+}
+
+// restartLoop describes the loop that the last starts show, or returns "".
+func restartLoop(starts []datadir.Start, now time.Time) string {
+	var recent, unasked, all int
+	for _, s := range starts {
+		age := now.Sub(s.At).Abs()
+		if age <= orderlyStartsWindow {
+			all++
+		}
+		if age <= startsWindow {
+			recent++
+			if !s.Orderly {
+				unasked++
+			}
+		}
+	}
+	switch {
+	case unasked >= manyStarts:
+		return fmt.Sprintf("it has started at least %d times in %.0f minutes. Read its log from before the last start", manyStarts, startsWindow.Minutes())
+	case all >= manyOrderlyStarts && recent > 0:
+		return fmt.Sprintf("it has started at least %d times in %.0f minutes, mostly after it was asked to stop. "+
+			"Unless you did that, check its supervisor's liveness probe", manyOrderlyStarts, orderlyStartsWindow.Minutes())
+	}
+	return ""
 }
 
 // outages returns the outages that this node sees now. Call it only after the API was made.
@@ -71,10 +106,8 @@ func (n *Node) outages() (list problem.List) {
 				counts.Refused(), counts.Recent, counts.Had[r.outcome], r.text)
 		}
 	}
-	old := func(start time.Time) bool { return now.Sub(start).Abs() > startsWindow }
-	if len(n.starts) == manyStarts && !slices.ContainsFunc(n.starts, old) {
-		add(problem.Restarting, "the node keeps restarting: it has started at least %d times in %.0f minutes. Read its log from before the last start",
-			manyStarts, startsWindow.Minutes())
+	if loop := restartLoop(n.starts, now); loop != "" {
+		add(problem.Restarting, "the node keeps restarting: %s", loop)
 	}
 	if err := n.backups.Failure(); err != nil {
 		add(problem.BackupFailing, "the last scheduled backup failed: %s", logging.Clip(err.Error(), 300))

@@ -77,8 +77,8 @@ type Node struct {
 	log     *slog.Logger
 	recent  logging.Recent // the last lines of the log
 	files   openFiles
-	process []byte      // a random id of this process
-	starts  []time.Time // the most recent starts, including this one
+	process []byte          // a random id of this process
+	starts  []datadir.Start // the most recent starts, including this one
 
 	// The components. They are set while Open runs and never change afterwards.
 	clocks     *clustertime.Peers

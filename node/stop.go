@@ -33,6 +33,7 @@ func (n *Node) Run(ctx context.Context) error {
 func (n *Node) Drain(ctx context.Context) error {
 	n.drainOnce.Do(func() {
 		began := time.Now()
+		n.noteStop()
 		n.drainErr = n.stopServing(ctx)
 		// Leaving may use the time that the requests did not need, and loses none if they needed more.
 		drainTime := max(time.Since(began), n.cfg.HTTP.DrainDelay.D()+n.cfg.HTTP.DrainTimeout.D())

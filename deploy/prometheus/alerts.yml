@@ -172,7 +172,7 @@ groups:
           severity: ticket
         annotations:
           summary: "{{ $labels.instance }} keeps restarting"
-          description: "It has started at least five times in half an hour."
+          description: "It has started five times in half an hour without being asked to stop, or ten times in 90 minutes."
           action: "Read the node's log from before its last start, and its exit code. Signal 9 usually means that memory ran out."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-keeps-restarting"
 
