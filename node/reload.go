@@ -70,10 +70,21 @@ func (n *Node) Reload(load func() (Config, error)) error {
 	running.Admin.Tokens = next.Admin.Tokens
 	running.Admin.TokenFile, running.Admin.ReadTokenFile = next.Admin.TokenFile, next.Admin.ReadTokenFile
 	n.log.Info("configuration reloaded", "log_level", next.Log.Level)
-	if changed := running.Differences(next); len(changed) > 0 {
+	if changed := n.awaitingStart(*running, next); len(changed) > 0 {
 		n.log.Warn("other settings have changed too and take effect at the next start", "settings", strings.Join(changed, ", "))
 	}
 	return nil
+}
+
+// awaitingStart returns the settings that would change if the node started with next. It leaves out what the live settings override.
+func (n *Node) awaitingStart(running, next Config) []string {
+	newest := n.settings.Newest()
+	now, nowErr := running.WithStored(newest)
+	then, thenErr := next.WithStored(newest)
+	if nowErr != nil || thenErr != nil { // CheckReload has logged that
+		return running.Differences(next)
+	}
+	return now.Config.Differences(then.Config)
 }
 
 // takeOver applies a loaded configuration. Steps that can fail come first. If the last of them fails, the keys are restored.
