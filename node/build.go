@@ -49,7 +49,7 @@ func (n *Node) build() {
 		StopServing: n.stopForGood,
 	})
 	n.rotation = rotation.New(rotation.Config{
-		Log: n.log, Sealer: n.sealer, Replica: n.replica, Membership: n.membership, API: n.publicAPI, Context: n.ctx,
+		Data: n.data, Log: n.log, Sealer: n.sealer, Replica: n.replica, Membership: n.membership, API: n.publicAPI, Context: n.ctx,
 		PreviousCluster: len(n.keys.Previous) > 0,
 	})
 	n.editor = settings.NewEditor(settings.EditorConfig{

@@ -504,6 +504,7 @@ func (n *Node) startLimiter(ctx context.Context, removed error) error {
 			if err := n.replica.OnFreshState(ctx, n.api.CheckSecrets); err != nil {
 				return fmt.Errorf("%w; put it into secrets.previous_key_file: `sluice secret status` at another node names it", err)
 			}
+			n.rotation.Confirm()
 			l, err := n.openLimiter(secrets)
 			if err != nil {
 				return err

@@ -14,6 +14,7 @@
 //   - diverged.json exists while a majority of the voters has contents that differ from this node's.
 //   - signouts.json lists the operators' sessions that have ended before they expired.
 //   - starts.json has the times of the last starts, and says which of them followed a requested stop.
+//   - secretskey.json names the key for secrets at rest that was last in use, for `sluice config check`.
 //   - certificates.json has a copy of the replicated certificates, for a start without the state.
 //   - callers.json has hashes of the callers who were recent at the last clean stop.
 //   - hidden.json records whether a section of the configuration was edited after live settings had overridden it.

@@ -26,7 +26,7 @@ var (
 	// facts are the files that this package writes.
 	facts = []string{
 		IdentityFile, formationFile, memberFile, leftFile, rejoinFile, recoveryFile, divergedFile, signOutsFile, startsFile, callersFile, overriddenConfigFile,
-		certificatesFile, lastRunFile,
+		certificatesFile, lastRunFile, secretsKeyFile,
 	}
 )
 

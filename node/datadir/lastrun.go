@@ -44,6 +44,8 @@ type History struct {
 	LastRun LastRun
 	// Overridden is nil if the directory cannot be read.
 	Overridden *OverriddenConfig
+	// SecretsKey is the name of the key for secrets at rest that the node last used, or "".
+	SecretsKey string
 }
 
 // ReadHistory reads a data directory, which may be missing or in use. It changes nothing.
@@ -52,5 +54,5 @@ func ReadHistory(path string) History {
 	if _, err := d.Membership(); err != nil {
 		return History{}
 	}
-	return History{New: d.isNew(), LastRun: d.LastRun(), Overridden: new(d.OverriddenConfig())}
+	return History{New: d.isNew(), LastRun: d.LastRun(), Overridden: new(d.OverriddenConfig()), SecretsKey: d.secretsKey()}
 }

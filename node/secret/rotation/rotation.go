@@ -41,6 +41,7 @@ import (
 type Config struct {
 	Log        *slog.Logger
 	Sealer     *secret.Sealer
+	Data       *datadir.Dir
 	Replica    *consensus.Replica
 	Membership *membership.Membership
 	API        func() *authapi.Server // the API's server, which exists before Raft starts
@@ -53,6 +54,7 @@ type Config struct {
 type Rotation struct {
 	log        *slog.Logger
 	sealer     *secret.Sealer
+	data       *datadir.Dir
 	replica    *consensus.Replica
 	membership *membership.Membership
 	api        func() *authapi.Server
@@ -62,12 +64,15 @@ type Rotation struct {
 
 	secretsAmiss atomic.Bool // the key for secrets at rest that is in use is not held here
 	secretsKeys  sync.Mutex  // held while the keys for secrets at rest are exchanged or rotated
+
+	recording sync.Mutex // guards recorded
+	recorded  string     // the key's name in the data directory; "" before Confirm
 }
 
 // New returns the rotation of the keys that c.Sealer holds.
 func New(c Config) *Rotation {
 	return &Rotation{
-		log: c.Log, sealer: c.Sealer, replica: c.Replica, membership: c.Membership, api: c.API, ctx: c.Context,
+		log: c.Log, sealer: c.Sealer, data: c.Data, replica: c.Replica, membership: c.Membership, api: c.API, ctx: c.Context,
 		previousCluster: c.PreviousCluster,
 	}
 }
@@ -137,6 +142,25 @@ func (ks *Rotation) Adopt() {
 	}
 	if now := ks.sealer.Ring().InUse(); now.Name() != before.Name() {
 		ks.log.Info("secrets are sealed under another key from now on", "component", "secrets", "key", now.Name(), "before", before.Name())
+	}
+	if err == nil {
+		ks.record(false)
+	}
+}
+
+// Confirm says that the key in use has decrypted the cluster's secrets. From then on, the data directory has its name.
+func (ks *Rotation) Confirm() { ks.record(true) }
+
+func (ks *Rotation) record(confirmed bool) {
+	ks.recording.Lock()
+	defer ks.recording.Unlock()
+	name := ks.sealer.Ring().InUse().Name()
+	if name == ks.recorded || ks.recorded == "" && !confirmed {
+		return
+	}
+	ks.recorded = name
+	if err := ks.data.SetSecretsKey(name); err != nil {
+		ks.log.Warn("the name of the key for secrets at rest is not recorded", "component", "secrets", "error", err)
 	}
 }
 

@@ -68,12 +68,17 @@ func TestSecret_StatusAndRotate(t *testing.T) {
 	status.Key = "bbbb"
 	status.Progress = &adminapi.SecretsProgress{Leader: "nod_a", Key: "bbbb", Records: 10, Checked: 4, Resealed: 3, CheckedAt: time.Unix(0, 0)}
 	for _, words := range [][]string{{"secret", "status"}, {"cluster", "status"}} {
-		if text := say(cli.ExitDone, words...); !strings.Contains(text, "looked at 4 of 10 records, 3 re-encrypted; the previous keys are still needed\n") {
+		if text := say(cli.ExitDone, words...); !strings.Contains(text, "4 of 10 records checked, 3 changed. Wait, and keep the previous keys") {
 			t.Errorf("%v under way:\n%s", words, text)
 		}
 	}
+	status.Progress.Checked, status.Progress.Resealed = 10, 0
+	if text := say(cli.ExitDone, "cluster", "status"); strings.Contains(text, "re-encrypting") {
+		t.Errorf("cluster status tells of a pass that has found nothing:\n%s", text)
+	}
 	status.Progress.Done, status.Unused = true, []string{"aaaa"}
-	if text := say(cli.ExitDone, "secret", "status"); !strings.Contains(text, "all 10 records are sealed under it\nnot needed any more, and to be taken out of secrets.previous_key_file: aaaa\n") {
+	if text := say(cli.ExitDone, "secret", "status"); !strings.Contains(text, "all 10 records are sealed under it\nnot needed any more by the nodes, "+
+		"so take it out of secrets.previous_key_file: aaaa\nkeep a copy outside the cluster: a backup from before") {
 		t.Errorf("done:\n%s", text)
 	}
 	if text := say(cli.ExitDone, "cluster", "status"); strings.Contains(text, "seal") {

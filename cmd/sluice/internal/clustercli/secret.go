@@ -86,7 +86,8 @@ func writeSecretsStatus(w io.Writer, s adminapi.SecretsStatus) error {
 		fmt.Fprintf(w, "%s\n", sealingText(p))
 	}
 	if len(s.Unused) > 0 {
-		fmt.Fprintf(w, "not needed any more, and to be taken out of secrets.previous_key_file: %s\n", strings.Join(s.Unused, " "))
+		fmt.Fprintf(w, "not needed any more by the nodes, so take it out of secrets.previous_key_file: %s\n", strings.Join(s.Unused, " "))
+		fmt.Fprintln(w, "keep a copy outside the cluster: a backup from before the rotation cannot be restored without it")
 	}
 	if s.Configured != s.Key {
 		fmt.Fprintf(w, "`sluice secret rotate` would seal under %s\n", s.Configured)
@@ -99,13 +100,14 @@ func writeSecretsStatus(w io.Writer, s adminapi.SecretsStatus) error {
 }
 
 func sealingText(p *adminapi.SecretsProgress) string {
-	return fmt.Sprintf("sealing under %s: looked at %d of %d records, %d re-encrypted; the previous keys are still needed", p.Key, p.Checked, p.Records, p.Resealed)
+	return fmt.Sprintf("re-encrypting with key %s: %d of %d records checked, %d changed. Wait, and keep the previous keys: "+
+		"the leader confirms the result about a minute after the last change, and a new leader begins again", p.Key, p.Checked, p.Records, p.Resealed)
 }
 
-// writeSealing is what cluster status tells of it: nothing if there is one key and all is under it.
+// writeSealing adds a running re-encryption to the cluster's status. It leaves out a new leader that only confirms a finished one.
 func writeSealing(w io.Writer, s *adminapi.SecretsStatus) {
 	several := slices.ContainsFunc(s.Nodes, func(n adminapi.SecretsNode) bool { return len(n.Keys) > 1 })
-	if p := s.Progress; several && p != nil && !p.Done {
+	if p := s.Progress; several && p != nil && !p.Done && (p.Resealed > 0 || p.Checked < p.Records) {
 		fmt.Fprintln(w, sealingText(p))
 	}
 	writePreviousCluster(w, s)
@@ -135,7 +137,8 @@ type secretRotateCommand struct {
 func (c *secretRotateCommand) Run(ctx context.Context, env shell.Env) error {
 	req := adminclient.NewRequest(adminapi.RotateSecretsKey, adminapi.RotateSecrets{Force: c.Force}, 30*time.Second)
 	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, done adminapi.RotatedSecrets) error {
-		_, err := fmt.Fprintf(w, "secrets are sealed under %s from now on; %s is needed until `sluice secret status` says that it is not\n", done.Key, done.Previous)
+		_, err := fmt.Fprintf(w, "secrets are sealed under %s from now on; %s is needed until `sluice secret status` says that it is not. "+
+			"Older backups need it for as long as you keep them\n", done.Key, done.Previous)
 		return err
 	})
 }

@@ -42,6 +42,9 @@ func (c *configCheckCommand) Run(ctx context.Context, env shell.Env) error {
 	if err != nil {
 		return err
 	}
+	if err := checkSecretsKey(path, &cfg, r.history.SecretsKey); err != nil {
+		return err
+	}
 	if err := r.refusal(); err != nil {
 		return fmt.Errorf("a node does not start with %s:\n%w", path, err)
 	}
