@@ -30,7 +30,8 @@ func (n *Node) doubt() limiter.Doubt {
 func checkDoubt(d limiter.Doubt) authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: doubtCheck}
 	if d.SinceMillis != 0 {
-		c.Degraded = fmt.Sprintf("serves in doubt since %s; %d units were admitted in doubt since the node started",
+		c.Degraded = fmt.Sprintf("serves in doubt since %s: it admits requests without a leader or a node's counts, so limits may be exceeded, "+
+			"by up to %d units since its start",
 			time.UnixMilli(d.SinceMillis).UTC().Format(time.RFC3339), d.Units)
 	}
 	return c

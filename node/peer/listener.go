@@ -136,7 +136,7 @@ func (p *peerListener) accept() {
 			if err != nil {
 				counted.Close()
 				if p.ctx.Err() == nil {
-					p.refused.note(p.log, "peer connection refused", conn.RemoteAddr().String(), whoClaims(err), err)
+					p.refused.note(p.log, messageAccepted, conn.RemoteAddr().String(), whoClaims(err), err)
 				}
 				return
 			}
@@ -423,7 +423,7 @@ func (d *dialer) dial(ctx context.Context, target, proto string) (*tls.Conn, err
 	if err != nil {
 		raw.Close()
 		if !errors.Is(err, context.Canceled) {
-			d.refused.note(d.log, "peer not reached", address, whoClaims(err), err)
+			d.refused.note(d.log, messageDialled, address, whoClaims(err), err)
 		}
 		return nil, err
 	}

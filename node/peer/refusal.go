@@ -24,7 +24,7 @@ var refusalKinds = []struct {
 	hint   string
 }{
 	{"cluster", is(ErrOtherCluster), "one of the two has another cluster in its configuration, or the address is of another cluster's node"},
-	{"node", is(ErrOtherNode), "the address is another node's now: if the one that was meant is permanently lost, `sluice cluster remove` it"},
+	{"node", is(ErrOtherNode), "the address is another node's now: `sluice cluster status` says whether the one that was meant is still a member"},
 	{"secret", is(errOtherSecret), "give both the same secrets.cluster, or list the old one in secrets.previous_cluster while you replace it; if one has peer.tls_cert and the other none, see peer.tls_ca and peer.tls_accept_secret"},
 	{"authority", is(errOtherAuthority), "peer.tls_ca has to contain the authority of every node's certificate, on every node, also while one replaces another"},
 	{"expired", is(errCertificateEnded), "create a new certificate for that node (`sluice cert new node`), or correct its clock or this node's"},
@@ -113,9 +113,24 @@ func (r *refusals) note(log *slog.Logger, message, address string, who secret.Pe
 		if who.NodeID != "" {
 			attributes = append(attributes, "claims_node", who.NodeID, "claims_cluster", logging.Clip(who.Cluster, 100))
 		}
-		log.Warn(message, attributes...)
+		log.Log(context.Background(), levelOf(kind.reason, message), message, attributes...)
 		return
 	}
+}
+
+// The messages about a failed handshake, on the side that has accepted the connection and on the side that has dialled.
+const (
+	messageAccepted = "peer connection refused"
+	messageDialled  = "peer not reached"
+)
+
+// levelOf leaves out of the warnings what happens whenever a new node takes the address of an old one. The members then call the
+// old node, and abort the handshake. If the dialling side has another reason for that, it warns itself.
+func levelOf(reason, message string) slog.Level {
+	if reason == "node" || reason == "refused" && message == messageAccepted {
+		return slog.LevelInfo
+	}
+	return slog.LevelWarn
 }
 
 // RefusalCount is how many handshakes failed for one reason.

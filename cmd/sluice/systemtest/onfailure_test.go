@@ -200,7 +200,7 @@ func serveWithoutMajority(t *testing.T) {
 	// Until it is clear that no election will succeed, a request that needs more of a quota waits for one.
 	s.keepBusy("two nodes dead", clients, *outageLasts, 5)
 	status, _, _ := s.command(t, 1, "cluster", "status")
-	if !regexp.MustCompile(`serves in doubt since 2\S+; [1-9]\d* units`).MatchString(status) {
+	if !regexp.MustCompile(`serves in doubt since 2\S+: .* by up to [1-9]\d* units`).MatchString(status) {
 		t.Errorf("the status does not report the doubt:\n%s", status)
 	}
 	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
