@@ -2,6 +2,8 @@ package issuer
 
 import (
 	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/asn1"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -90,16 +92,36 @@ func readBlock(body string) (pemEntry, error) {
 	if isPrivateKey(der) {
 		return entry, errSecretKey
 	}
-	if public, err := x509.ParsePKIXPublicKey(der); err == nil {
+	public, keyErr := x509.ParsePKIXPublicKey(der)
+	bare, bareErr := x509.ParsePKCS1PublicKey(der)
+	certificate, certificateErr := x509.ParseCertificate(der)
+	switch {
+	case keyErr == nil:
 		entry.public = public
-	} else if public, err := x509.ParsePKCS1PublicKey(der); err == nil {
-		entry.public = public
-	} else if certificate, err := x509.ParseCertificate(der); err == nil {
+	case bareErr == nil:
+		entry.public = bare
+	case certificateErr == nil && certificate.PublicKey == nil:
+		entry.certificate, entry.flaw = certificate, "the algorithm of the certificate's key is not supported: "+usualAlgorithms
+	case certificateErr == nil:
 		entry.public, entry.certificate = certificate.PublicKey, certificate
-	} else {
-		entry.flaw = "it is damaged, or is neither a certificate nor a public key of a supported type"
+	case isKeyInfo(der):
+		entry.flaw = fmt.Sprintf("it is a public key that cannot be used (%v): %s", keyErr, usualAlgorithms)
+	default:
+		entry.flaw = fmt.Sprintf("it is not a public key, and cannot be read as a certificate (%v)", certificateErr)
 	}
 	return entry, nil
+}
+
+const usualAlgorithms = "give an RSA key that is not restricted to RSA-PSS, or an ECDSA or Ed25519 key"
+
+// isKeyInfo reports whether der has the form of a public key, whatever its algorithm (RFC 5280, section 4.1).
+func isKeyInfo(der []byte) bool {
+	var info struct {
+		Algorithm pkix.AlgorithmIdentifier
+		Key       asn1.BitString
+	}
+	_, err := asn1.Unmarshal(der, &info)
+	return err == nil
 }
 
 func isPrivateKey(der []byte) bool {

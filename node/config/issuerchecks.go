@@ -52,7 +52,7 @@ func (c *Config) sharedIssuerFindings() (found []Finding) {
 		if places := openPlaces(set, e.Issuer, shared); places != nil {
 			found = append(found, finding.New(issuerKey(i)+".require",
 				fmt.Sprintf("the issuer %s gives tokens with your audience to others too, and they pass %s", logging.Quote(e.Issuer), strings.Join(places, " and ")),
-				fmt.Sprintf("name your account there in the entry's require, as in %s (docs/identify/issuers.md#requiring-claims)", shared.Example)))
+				fmt.Sprintf("name your account, application or namespace there in the entry's require, as in %s (docs/identify/issuers.md#requiring-claims)", shared.Example)))
 		}
 	}
 	return found

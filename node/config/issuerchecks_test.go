@@ -10,7 +10,9 @@ import (
 
 func TestSharedIssuers_WarnUnlessAClaimNamesTheAccount(t *testing.T) {
 	t.Parallel()
-	for name, claims := range map[string]struct{ own, anybodys []string }{
+	type requires struct{ own, anybodys []string }
+	hosted := requires{[]string{"sub = 'system:serviceaccount:shop:*'"}, []string{"sub = 'system:serviceaccount:*'"}}
+	for name, claims := range map[string]requires{
 		"https://token.actions.githubusercontent.com": {
 			[]string{"repository_id = 74", "repository_owner = 'acme'", "repository = 'acme/*'", "sub = 'repo:acme/*'", "sub = 'repo:acme@65/shop@74:*'", "enterprise = 'acme', ref = '*'"},
 			[]string{"ref = 'refs/heads/main'", "repository_id = '74*'", "repository = 'acme*'", "sub = 'repo:*'", "sub = 'repo:acme*'", "sub = 'environment:live'", "repository_owner = ['acme', '*']"},
@@ -23,7 +25,11 @@ func TestSharedIssuers_WarnUnlessAClaimNamesTheAccount(t *testing.T) {
 			[]string{"hd = 'acme.example'", "email = 'job@acme.example'"},
 			[]string{"email_verified = true", "hd = '*'", "email = 'admin@*'", "azp = '1-a.apps.googleusercontent.com'"},
 		},
-		"https://login.microsoftonline.com/TENANT/v2.0": {[]string{"azp = 'web'", "roles = 'Reader'"}, []string{"ver = '2.0'", "azp = '*'"}},
+		"https://login.microsoftonline.com/TENANT/v2.0":                         {[]string{"azp = 'web'", "roles = 'Reader'"}, []string{"ver = '2.0'", "azp = '*'", "tid = 'TENANT'"}},
+		"https://oidc.eks.eu-west-1.amazonaws.com/id/ABC":                       hosted,
+		"https://container.googleapis.com/v1/projects/p/locations/l/clusters/c": hosted,
+		"https://westeurope.oic.prod-aks.azure.com/TENANT/CLUSTER/":             hosted,
+		"https://shop-1a.hcp.westeurope.azmk8s.io":                              hosted,
 		"https://kubernetes.default.svc.cluster.local": {
 			[]string{"sub = 'system:serviceaccount:shop:*'", "'kubernetes.io.namespace' = 'shop'"},
 			[]string{"sub = 'system:serviceaccount:*'", "'kubernetes.io.serviceaccount.name' = 'default'"},

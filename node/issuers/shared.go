@@ -18,6 +18,12 @@ var (
 	gitLabSubject = regexp.MustCompile(`^(project_path|project_id):[^/:]*[^/:*]([/:]|$)|^\d+$`)
 )
 
+// kubernetesIssuer matches the default name of a cluster's issuer, and those of EKS, GKE and AKS.
+var kubernetesIssuer = regexp.MustCompile(`^https://(kubernetes\.default(\.svc|/?$)` +
+	`|oidc\.eks\.[^./]+\.amazonaws\.com(\.cn)?/|oidc-eks\.[^./]+\.api\.aws/` +
+	`|container\.googleapis\.com/[^/]+/projects/` +
+	`|[^/]+\.oic\.prod-aks\.azure\.com/|[^/]+\.azmk8s\.io(/|:|$))`)
+
 // Shared is an issuer that gives tokens with your audience to others too.
 type Shared struct {
 	// Example is a claim that keeps the others out, as a require has it.
@@ -60,16 +66,16 @@ var sharedIssuers = []Shared{
 		claims: map[string]*regexp.Regexp{"oid": wholeName, "sub": wholeName, "email": wholeName, "preferred_username": wholeName},
 	},
 	{
-		// Only an administrator assigns roles.
+		// Only an administrator assigns roles. tid is left out, because the issuer's name already fixes it.
 		Example: `azp = "…"`, name: regexp.MustCompile(`^https://(login\.microsoftonline\.com|sts\.windows\.net)/`),
 		claims: map[string]*regexp.Regexp{
-			"azp": wholeName, "appid": wholeName, "tid": wholeName, "oid": wholeName, "sub": wholeName, "roles": anyValue,
+			"azp": wholeName, "appid": wholeName, "oid": wholeName, "sub": wholeName, "roles": anyValue,
 			"groups": wholeName, "wids": wholeName, "upn": wholeName, "email": wholeName, "preferred_username": wholeName,
 		},
 	},
 	{
 		// Every namespace can have a service account of a given name.
-		Example: `sub = "system:serviceaccount:NAMESPACE:*"`, name: regexp.MustCompile(`^https://kubernetes\.default\.svc`),
+		Example: `sub = "system:serviceaccount:NAMESPACE:*"`, name: kubernetesIssuer,
 		claims: map[string]*regexp.Regexp{
 			"sub":                     regexp.MustCompile(`^system:serviceaccount:[^:]+:`),
 			"kubernetes.io.namespace": wholeName, "kubernetes.io.serviceaccount.uid": wholeName,
