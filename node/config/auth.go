@@ -149,6 +149,15 @@ func (c *Config) verificationFindings() []Finding {
 		"whoever registers is locked until you run `sluice user set-email NAME ADDRESS --verified`")}
 }
 
+// impliedVerificationFindings names what [mail] does besides sending mail.
+func (c *Config) impliedVerificationFindings() []Finding {
+	if c.Mail.URL == "" || !c.Auth.RequireVerifiedEmail || c.explicit("auth.require_verified_email") || c.Auth.Registration == "closed" {
+		return nil
+	}
+	return []Finding{finding.New("auth.require_verified_email", "[mail] is set, so whoever registers is locked until the address is verified",
+		"write auth.require_verified_email = true if you want that, or false to use mail only for resets and invitations")}
+}
+
 // stalenessFindings warns if an election takes longer than a node may go without a leader.
 func (c *Config) stalenessFindings() []Finding {
 	failover := c.Raft.HeartbeatTimeout + c.Raft.ElectionTimeout

@@ -58,7 +58,10 @@ func RefuseChange(next *LiveSettings, found, inForce []Finding) error {
 
 // RefuseFounding returns a *RefusedError for the findings of a node that founds a cluster.
 func RefuseFounding(own *Config, found []Finding) error {
-	return own.refuse(found, func(Finding) bool { return true })
+	if err := own.refuse(found, func(Finding) bool { return true }); err != nil {
+		return fmt.Errorf("%w\nIf you rebuild a lost cluster that had these findings, start the node once with SLUICE_EDITION=0, and then restart it", err)
+	}
+	return nil
 }
 
 // MayFound reports whether a new node with this configuration is, or may be, one of the initial members.

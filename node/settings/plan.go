@@ -10,6 +10,7 @@ import (
 	"sluice/node/adminapi"
 	"sluice/node/config"
 	"sluice/node/internal/finding"
+	"sluice/raftfsm/state"
 )
 
 // Change is a document that is meant to become the newest version.
@@ -86,6 +87,10 @@ func (lv *Live) plan(c Change) (plan planned, err error) {
 			return plan, err
 		}
 		plan.Notes = append(plan.Notes, lost...)
+	}
+	if have := lv.fsm.Level(); have > state.Level1 && next.Level() > have { // a new cluster has no way back to keep
+		plan.Notes = append(plan.Notes, fmt.Sprintf("This raises the cluster's level from %d to %d, so no node can then go back to the previous version.",
+			have, next.Level()))
 	}
 	if removal.Keys != nil {
 		plan.Notes = append(plan.Notes, "This removes "+removal.Text+".")
