@@ -19,7 +19,6 @@ import (
 )
 
 const (
-	leaderFrozen = "the leader is frozen"
 	// checkTimeout is how long the proxy files wait for a node's answer.
 	checkTimeout = 2 * time.Second
 	// slowestCheck is how long a request with forward auth may take while a node fails.
@@ -43,7 +42,7 @@ type nodeFault struct {
 var nodeFaults = []nodeFault{
 	{"the leader drains", true, signalled(syscall.SIGTERM), "gateway nginx"}, // it has no health checks, and a write can meet the end
 	{"a follower is frozen", false, frozen, "gateway nginx, gateway HAProxy"},
-	{leaderFrozen, true, frozen, "gateway nginx, gateway HAProxy"},
+	{"the leader is frozen", true, frozen, "gateway nginx, gateway HAProxy"},
 	{"a follower is killed", false, signalled(syscall.SIGKILL), "gateway nginx, gateway HAProxy"},
 	{"the leader is killed", true, signalled(syscall.SIGKILL), "gateway nginx, gateway HAProxy"},
 	{"a node answers 503", false, undecided, "gateway HAProxy"},
@@ -287,12 +286,7 @@ func (f *flood) judge(t *testing.T, fault nodeFault, node int, reached map[strin
 	if len(wrong) > 0 {
 		t.Errorf("%s: %d requests went wrong while node%d failed, such as:\n%s", kind.name, len(wrong), node, strings.Join(wrong[:min(len(wrong), 3)], "\n"))
 	}
-	most := slowestCheck
-	if kind.program == "nginx" && fault.name == leaderFrozen {
-		// The unknown key's 503s take the healthy nodes out. nginx then turns to its backups, and one of them is the frozen node again.
-		most += checkTimeout
-	}
-	if !kind.gateway && slowest > most {
-		t.Errorf("%s: a request took %v, want at most %v", kind.name, slowest, most)
+	if !kind.gateway && slowest > slowestCheck {
+		t.Errorf("%s: a request took %v, want at most %v", kind.name, slowest, slowestCheck)
 	}
 }
