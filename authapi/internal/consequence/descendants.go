@@ -146,7 +146,7 @@ func (c *comparison) warnOfSurvivors(parent *state.APIKey) {
 	}
 	filter := fmt.Sprintf("select(.created_by == %q)", parent.ID)
 	advice := fmt.Sprintf("; if the previous secret has leaked, revoke those that you do not know: "+
-		"`sluice key list --organization %s --limit 100000 --output json | jq %s` lists the keys that it has created", parent.OrganizationID, quote(filter))
+		"`sluice key list --organization %s --limit 0 --timeout 1h --output json | jq %s` lists the keys that it has created", parent.OrganizationID, quote(filter))
 	c.warnOfDescendants(d, parent.ID, true, func(k descendant) bool { return k.worked }, "still work", advice)
 }
 
@@ -161,7 +161,7 @@ const maxCommand = 600
 func changeAll(parent *state.APIKey, field string, old any, flags string) string {
 	value, _ := json.Marshal(old) // texts cannot fail
 	filter := fmt.Sprintf("select(.created_by == %q and .%s == %s).id", parent.ID, field, value)
-	command := fmt.Sprintf("sluice key list --organization %s --limit 100000 --output json | jq -r %s | xargs -r -n 1 sluice key update %s",
+	command := fmt.Sprintf("sluice key list --organization %s --limit 0 --timeout 1h --output json | jq -r %s | xargs -r -n 1 sluice key update %s",
 		parent.OrganizationID, quote(filter), flags)
 	if len(command) > maxCommand {
 		return "; change each with `sluice key update`"

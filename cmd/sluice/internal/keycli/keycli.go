@@ -5,6 +5,7 @@
 package keycli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -93,7 +94,7 @@ type keyListCommand struct {
 	Enabled      bool    `xor:"enabled" help:"Only enabled keys."`
 	Disabled     bool    `xor:"enabled" help:"Only disabled keys."`
 	AbovePlan    bool    `help:"Only keys whose own limit lets them send more than their plan allows (operators)."`
-	Limit        int     `default:"100" help:"Maximum number of entries (1 to 100000)."`
+	Limit        int     `default:"100" help:"Maximum number of entries (1 to 100000), or 0 for all."`
 	keyFlags
 }
 
@@ -133,7 +134,7 @@ func (c *keyListCommand) Run(ctx context.Context, env shell.Env) error {
 		}
 		stdout := shell.Escaping(env.Stdout)
 		rows := [][]string{{"ID", "PREFIX", "ORGANIZATION", "OWNER", "STATE", "RATE", "LAST USED", "NAME"}}
-		more, err := client.each(ctx, query, c.Limit, func(k *shownKey) error {
+		more, err := client.each(ctx, query, cmp.Or(c.Limit, adminclient.All), func(k *shownKey) error {
 			if c.Output == "json" {
 				return json.NewEncoder(stdout).Encode(k)
 			}
