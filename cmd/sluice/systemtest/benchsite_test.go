@@ -56,6 +56,8 @@ limits.policies = [
   { name = "daily", by = ["owner"], limit = 100000, window = "day" },
   { name = "streams", by = ["owner"], routes = ["app"], algorithm = "slots", limit = 100 },
   { name = "credits", by = ["owner"], routes = ["paid"], algorithm = "balance" },
+  { name = "trial", by = ["key"], shadow = true, limit = 100000, window = "1m" },
+  { name = "visitors", by = ["address"], routes = ["paid"], limit = 100000, window = "1m" },
 ]`, application.URL)
 	file := filepath.Join(t.TempDir(), "settings.toml")
 	writeExample(t, file, settings)
@@ -68,7 +70,7 @@ limits.policies = [
 	c.run(1, "balance", "create", "default", "credits", "--owner", "acme", "--refill", "1000")
 
 	const gateway = " --scenario gateway --path "
-	names := regexp.MustCompile("everywhere|routed|daily|streams|credits")
+	names := regexp.MustCompile("everywhere|routed|daily|streams|credits|trial|visitors")
 	for flags, want := range map[string]string{
 		"":                        "routed daily streams credits",
 		key:                       "routed streams credits",

@@ -47,6 +47,9 @@ func (f *benchClusterFlags) cluster(ctx context.Context, env shell.Env) (c bench
 	if len(f.Admin) == 0 && f.AdminCA+f.AdminCert+f.AdminKey != "" {
 		return c, shell.Usagef("--admin-ca, --admin-cert and --admin-key: need --admin")
 	}
+	if len(f.Admin) == 0 && env.Variable("SLUICE_ADMIN") != "" {
+		shell.Warn(env, "the bench ignores SLUICE_ADMIN, so that it loads no cluster by accident: pass --admin to measure that one")
+	}
 	if c.trust, err = f.trust(); err != nil {
 		return c, err
 	}

@@ -28,8 +28,11 @@ func (p policy) String() string {
 	return text + ")"
 }
 
-// policyNotes names the cluster's policies whose cost is not in the report's figures.
+// policyNotes names the policies whose cost is not in the report's figures, and which a customer's key would bring in.
 func (c *benchCluster) policyNotes(ctx context.Context, report *bench.LoadReport) []string {
+	if len(c.operators) == 0 {
+		return nil
+	}
 	policies, err := c.policies(ctx)
 	if err != nil {
 		return []string{fmt.Sprintf("the requests may have skipped some of your policies: %v", err)}
@@ -37,8 +40,7 @@ func (c *benchCluster) policyNotes(ctx context.Context, report *bench.LoadReport
 	var skipped, unknown, balances []string
 	for _, p := range policies {
 		switch {
-		case p.Shadow:
-			unknown = append(unknown, p.String())
+		case p.Shadow, slices.Equal(p.By, []string{"address"}): // no response names the first, and no key brings in the second
 		case p.Algorithm == "balance" && report.Prepaid:
 			balances = append(balances, p.String())
 		case !slices.Contains(report.Policies, p.Name):
@@ -60,9 +62,6 @@ func (c *benchCluster) policyNotes(ctx context.Context, report *bench.LoadReport
 }
 
 func (c *benchCluster) policies(ctx context.Context) ([]policy, error) {
-	if len(c.operators) == 0 {
-		return nil, errors.New("pass --admin to see which")
-	}
 	settings, err := readAdmin[adminapi.Settings](ctx, c.operators[0], adminapi.GetSettings.Endpoint.Path())
 	if err != nil {
 		return nil, fmt.Errorf("read the settings: %w", err)
