@@ -109,6 +109,20 @@ func (rs *Repairs) RenameOrganization(ctx context.Context, by Operator, id, name
 
 // UpdateKey changes the fields of a key that req has. As with [Service.SetKeyLimit], a limit may be above the plan.
 func (rs *Repairs) UpdateKey(ctx context.Context, by Operator, name string, req organization.UpdateKeyRequest, note string) (Key, error) {
+	return rs.UpdateKeyIf(ctx, by, name, "", req, note)
+}
+
+// KeyTag returns a key's entity tag, for [Repairs.UpdateKeyIf].
+func (rs *Repairs) KeyTag(name string) (string, error) {
+	key, err := rs.s.lookUpKey(name)
+	if err != nil {
+		return "", operatorError(err)
+	}
+	return key.ETag(), nil
+}
+
+// UpdateKeyIf is UpdateKey, but returns a 409 if the key no longer has this entity tag. The tag "" matches every key.
+func (rs *Repairs) UpdateKeyIf(ctx context.Context, by Operator, name, tag string, req organization.UpdateKeyRequest, note string) (Key, error) {
 	r := repair{rs.s, by, note}
 	key, err := r.lookUpKey(name)
 	if err != nil {
@@ -132,7 +146,13 @@ func (rs *Repairs) UpdateKey(ctx context.Context, by Operator, name string, req 
 	descendants := organization.ReadDescendants(r.state, key, r.clock())
 	cmd.Actor = asOperator
 	cmd.Audit = r.audit("api_key.updated", key.OrganizationID, cluster.KindKey, key.ID, detail...)
+	if tag != "" {
+		cmd.IfMatch = []string{tag}
+	}
 	if err := r.propose(ctx, cmd); err != nil {
+		if now, _ := rs.KeyTag(name); tag != "" && now != "" && now != tag { // on this listener, a 412 asks whether the level may rise
+			return Key{}, errConflict("the key has changed since it was read")
+		}
 		return Key{}, err
 	}
 	changed, err := r.changedKey(key.ID, "")

@@ -17,8 +17,20 @@ func keyRoutes(api *authapi.Server) []adminhttp.Route {
 		adminhttp.Get(adminapi.ListKeys, func(r *http.Request) (operator.Page[operator.Key], error) {
 			return api.ListKeys(r.URL.Query().Get)
 		}),
-		adminhttp.Get(adminapi.GetKey, func(r *http.Request) (operator.Key, error) {
-			return api.FindKey(r.PathValue("key"))
+		adminhttp.Raw(adminapi.GetKey, func(w http.ResponseWriter, r *http.Request) error {
+			if err := adminhttp.CheckQuery(r, nil); err != nil {
+				return err
+			}
+			tag, err := api.Repairs().KeyTag(r.PathValue("key")) // first, so that it is never newer than the key
+			if err != nil {
+				return err
+			}
+			key, err := api.FindKey(r.PathValue("key"))
+			if err != nil {
+				return err
+			}
+			w.Header().Set("ETag", tag)
+			return adminhttp.Answer(w, key)
 		}),
 		adminhttp.JSON(adminapi.CreateKey, func(r *http.Request, in operator.KeyRequest) (operator.Key, error) {
 			return api.CreateKey(r.Context(), adminhttp.Operator(r), in)

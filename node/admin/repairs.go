@@ -40,7 +40,7 @@ func repairRoutes(api *authapi.Server) []adminhttp.Route {
 			return struct{}{}, api.Repairs().WithdrawInvitation(r.Context(), adminhttp.Operator(r), r.PathValue("organization"), r.PathValue("user"), in.Note)
 		}),
 		adminhttp.JSON(adminapi.UpdateKey, func(r *http.Request, in adminapi.UpdateKeyRequest) (operator.Key, error) {
-			return api.Repairs().UpdateKey(r.Context(), adminhttp.Operator(r), r.PathValue("key"), in.UpdateKeyRequest, in.Note)
+			return api.Repairs().UpdateKeyIf(r.Context(), adminhttp.Operator(r), r.PathValue("key"), r.Header.Get("If-Match"), in.UpdateKeyRequest, in.Note)
 		}),
 		adminhttp.Get(adminapi.ListInvitations, func(r *http.Request) (operator.Page[organization.InvitationBody], error) {
 			return api.Repairs().ListInvitations(r.PathValue("organization"), r.URL.Query().Get)

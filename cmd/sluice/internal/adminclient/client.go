@@ -40,6 +40,7 @@ type Client struct {
 	yes      bool      // --yes
 	quiet    bool      // see Quiet
 	warned   *sync.Map // the warnings so far, because each page of a list repeats them
+	tag      *string   // see Conditional
 }
 
 // Quiet returns a copy of the client that prints no warnings.
@@ -47,6 +48,13 @@ func (c *Client) Quiet() *Client {
 	quiet := *c
 	quiet.quiet = true
 	return &quiet
+}
+
+// Conditional returns a copy of the client that stores the ETag of what it reads in tag. Its changes send that as If-Match, unless it is "".
+func (c *Client) Conditional(tag *string) *Client {
+	conditional := *c
+	conditional.tag = tag
+	return &conditional
 }
 
 // Warn prints a warning, unless this client has printed it before.
@@ -207,6 +215,9 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 	if !c.Public {
 		req.Header.Set(adminapi.EarlyWarningsHeader, "1")
 	}
+	if c.tag != nil && *c.tag != "" && req.Method != http.MethodGet {
+		req.Header.Set("If-Match", *c.tag)
+	}
 	if keepLevel {
 		req.Header.Set(adminapi.KeepLevelHeader, "1")
 	}
@@ -253,6 +264,9 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 			_ = resp.Body.Close()
 			return nil, fmt.Errorf("call %s: another application has responded to %s %s, so Sluice has done nothing: "+
 				"check the URL, and that its host is in the setting api_hosts", c.Name, req.Method, req.URL.Path)
+		}
+		if c.tag != nil && req.Method == http.MethodGet {
+			*c.tag = strings.TrimPrefix(resp.Header.Get("ETag"), "W/") // a proxy that compresses makes it weak
 		}
 		return resp.Body, nil
 	}

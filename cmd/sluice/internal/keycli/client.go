@@ -56,6 +56,28 @@ func (c keyClient) get(ctx context.Context, id string) (*shownKey, error) {
 	return key, c.Do(ctx, c.Choose(publicGetKey.For(id), adminapi.GetKey.Endpoint.For(id)), nil, nil, key)
 }
 
+// rewrite reads a key, and lets write change it with the client that it gets. If somebody else has changed the key in between, rewrite
+// begins again, until ctx ends.
+func (c keyClient) rewrite(ctx context.Context, id string, write func(keyClient, *shownKey) error) error {
+	var tag, refused string
+	c.Client = c.Conditional(&tag)
+	for {
+		present, err := c.get(ctx, id)
+		if err != nil {
+			return err
+		}
+		if tag == refused { // the refusal had another cause, such as a cluster that is too old for If-Match
+			tag = ""
+		}
+		err = write(c, present)
+		p, ok := errors.AsType[*web.AdminProblem](err)
+		if !ok || tag == "" || p.Status != http.StatusConflict && p.Status != http.StatusPreconditionFailed {
+			return err
+		}
+		refused = tag
+	}
+}
+
 // callKey is [adminclient.Call] for an operators' call that answers with a key.
 func callKey[In any](ctx context.Context, c keyClient, call adminapi.Call[In, operator.Key], in In) (*shownKey, error) {
 	key := new(shownKey)

@@ -82,19 +82,23 @@ func (c *keyUpdateCommand) Run(ctx context.Context, env shell.Env) error {
 		return err
 	}
 	return c.withKey(ctx, env, func(ctx context.Context, client keyClient, id string) error {
-		if body["rate_limit"] != nil { // the API replaces the whole limit
-			present, err := client.get(ctx, id)
-			if err != nil {
-				return err
-			}
-			delete(body, "rate_limit")
-			if err := putLimit(env, body, limit, present.RateLimit); err != nil {
-				return err
-			}
-		}
 		key := new(shownKey)
-		to := client.Choose(publicUpdateKey.For(id), adminapi.UpdateKey.Endpoint.For(id))
-		if err := client.change(ctx, to, body, c.Note, key); err != nil {
+		send := func(client keyClient) error {
+			return client.change(ctx, client.Choose(publicUpdateKey.For(id), adminapi.UpdateKey.Endpoint.For(id)), body, c.Note, key)
+		}
+		var err error
+		if body["rate_limit"] == nil {
+			err = send(client)
+		} else { // the API replaces the whole limit
+			err = client.rewrite(ctx, id, func(client keyClient, present *shownKey) error {
+				delete(body, "rate_limit")
+				if err := putLimit(env, body, limit, present.RateLimit); err != nil {
+					return err
+				}
+				return send(client)
+			})
+		}
+		if err != nil {
 			return err
 		}
 		client.warnOfScopes(key)
