@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"sluice/cmd/sluice/internal/cli"
@@ -129,5 +130,17 @@ func TestBench_AsksForTargetsThatItCannotFind(t *testing.T) {
 		if code != cli.ExitFailed || !strings.Contains(stderr, want+": specify the nodes to measure with --target") {
 			t.Errorf("code %d: %s; want %q", code, stderr, want)
 		}
+	}
+}
+
+func TestBench_SaysThatItIgnoresTheVariable(t *testing.T) {
+	t.Parallel()
+	var calls atomic.Int64
+	admin, target := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { calls.Add(1) })), httptest.NewServer(http.NotFoundHandler())
+	defer admin.Close()
+	defer target.Close()
+	_, stderr, _ := clitest.Run(t, []string{"SLUICE_ADMIN=" + admin.URL}, "bench", "run", "--target", target.URL, "--rate", "1", "--duration", "1s")
+	if !strings.Contains(stderr, "ignores SLUICE_ADMIN") || calls.Load() > 0 {
+		t.Errorf("got %d calls and %q, want no call and a warning", calls.Load(), stderr)
 	}
 }
