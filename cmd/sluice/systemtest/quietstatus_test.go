@@ -26,21 +26,20 @@ func TestStatus_QuietAfterOrdinaryWork_Long(t *testing.T) {
 		c.startNode(t, 1)
 		c.waitReadyz(t, 1, 6*readyWithin)
 	}
-	check := func() (string, error) {
+	wantKeyNote := func(want bool) {
+		t.Helper()
 		out, err := exec.CommandContext(t.Context(), binary, "config", "check", "--config", file).CombinedOutput()
-		return string(out), err
+		if err != nil || strings.Contains(string(out), "the node would not start") != want {
+			t.Errorf("config check gives %v: %s\nwant a note about the key: %t", err, out, want)
+		}
 	}
 
 	old := string(read(t, keyFile))
 	writeExample(t, keyFile, secret.New())
-	if out, err := check(); err == nil || !strings.Contains(out, "the node would not start") {
-		t.Errorf("with another key, config check gives %v: %s", err, out)
-	}
+	wantKeyNote(true)
 	writeExample(t, previousFile, old)
 	writeExample(t, file, strings.Replace(string(read(t, file)), "[secrets]", "[secrets]\nprevious_key_file = 'previous.secret'", 1))
-	if out, err := check(); err != nil {
-		t.Errorf("with the old key as the previous one, config check gives %v: %s", err, out)
-	}
+	wantKeyNote(false)
 	restart()
 	c.operate(t, 1, "secret", "rotate")
 	eventually(t, 18*readyWithin, "the end of the rotation", func() error {
@@ -59,9 +58,7 @@ func TestStatus_QuietAfterOrdinaryWork_Long(t *testing.T) {
 			t.Errorf("after a restart, the status tells of the finished rotation:\n%s", out)
 		}
 	}
-	if out, err := check(); err != nil {
-		t.Errorf("with only the new key, config check gives %v: %s", err, out)
-	}
+	wantKeyNote(false)
 	var s adminapi.ClusterStatus
 	if err := json.Unmarshal([]byte(c.operate(t, 1, "cluster", "status", "--output", "json")), &s); err != nil || len(s.Warnings) > 0 {
 		t.Errorf("got the warnings %q and %v, want none", s.Warnings, err)

@@ -174,6 +174,6 @@ func TestRestore_NeedsTheBackupsEdition(t *testing.T) {
 		t.Fatal(err)
 	}
 	nodetest.WriteFiles(t, map[string][]byte{file: old.Bytes()})
-	with.says(cli.ExitDone, "restore "+file+with.forced(), "when the backup was made: edition. ")
+	with.says(cli.ExitDone, "restore "+file+with.forced(), "from before this node's edition")
 	with.wantKeys(http.StatusOK, secret)
 }

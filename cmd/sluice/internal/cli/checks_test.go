@@ -102,6 +102,13 @@ var checkSamples = map[string]checkSample{
 	"requests reach the node unprotected": {says: "match no route", file: "routes_default = 'allow'"},
 	"a claim proves nothing":              {says: "which users can edit", live: sampleIssuer + "claims.plan = 'user_metadata.plan'"},
 	"users cannot verify their addresses": {says: "whoever registers is locked", file: "auth.require_verified_email = true"},
+	"new accounts are locked until they are verified": {
+		says: "[mail] is set, so whoever registers", file: "public_url = 'https://a.example'\nmail = { url = 'smtp://127.0.0.1:1', from = 'a@a.example' }",
+	},
+	"sticky callers move": {
+		says: "About 50 % of the callers", before: []string{sampleRoute + "sticky = true"},
+		live: strings.Replace(sampleRoute, "upstream = 'http://127.0.0.1:1'", "upstreams = ['http://127.0.0.1:1', 'http://127.0.0.1:2']", 1) + "sticky = true",
+	},
 	"the credentials for mail look wrong": {
 		says: "is also the password",
 		file: "public_url = 'https://a.example'\nmail = { url = 'smtp://secret@127.0.0.1:1', password_file = 'token', from = 'a@a.example' }",

@@ -28,7 +28,7 @@ func TestEdition_RefusesToFoundAClusterWithAFinding(t *testing.T) {
 	n := newFileNode(t, editionLine+siteRoutes+openExport)
 	for range 2 { // the first attempt must not make the finding an old one
 		output, code := n.check()
-		wantText(t, "config check", output, "node.toml:15:", "edition 2027 refuses this: "+wayAround)
+		wantText(t, "config check", output, "node.toml:15:", "edition 2027 refuses this: "+wayAround, "once with SLUICE_EDITION=0")
 		if code != cli.ExitFailed {
 			t.Errorf("config check: got the code %d, want %d", code, cli.ExitFailed)
 		}

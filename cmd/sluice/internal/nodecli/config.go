@@ -42,15 +42,12 @@ func (c *configCheckCommand) Run(ctx context.Context, env shell.Env) error {
 	if err != nil {
 		return err
 	}
-	if err := checkSecretsKey(path, &cfg, r.history.SecretsKey); err != nil {
-		return err
-	}
 	if err := r.refusal(); err != nil {
 		return fmt.Errorf("a node does not start with %s:\n%w", path, err)
 	}
 	notes := slices.DeleteFunc(r.notes(), func(note string) bool { return slices.Contains(pathNotes, note) })
 	fmt.Fprintf(env.Stdout, "%s: ok\n", path)
-	for _, note := range append(notes, pathNotes...) {
+	for _, note := range slices.Concat(secretsKeyNotes(&cfg, r.history.SecretsKey), notes, pathNotes) {
 		fmt.Fprintf(env.Stdout, "note: %s\n", note)
 	}
 	if r.switchesEdition(env) {
