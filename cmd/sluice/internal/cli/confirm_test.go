@@ -203,6 +203,10 @@ func TestLevel_RiseIsReportedWithoutATerminal_Long(t *testing.T) {
 	if err := os.WriteFile(settings, []byte("limits.ipv6_prefix = 56\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	stdout, stderr, _ := clitest.Run(t, nil, "settings", "diff", settings, "--admin", m.Node.AdminAddr().String())
+	if want := "raises the cluster's level from 7 to"; !strings.Contains(stdout+stderr, want) {
+		t.Errorf("the preview is %q, want %q in it", stdout+stderr, want)
+	}
 	stderr, code := runTyping(t.Context(), m.Node.AdminAddr().String(), "settings apply --yes "+settings, nil)
 	if want := fmt.Sprintf("has raised the cluster's level to %d", state.Level); code != cli.ExitDone || !strings.Contains(stderr, want) {
 		t.Errorf("code %d, %q; want success and %q", code, stderr, want)
