@@ -47,14 +47,15 @@ func (s *shop) signIn(p apitest.Person, org string) (token, refresh string) {
 	return pair["token"].(string), pair["refresh_token"].(string)
 }
 
-func TestSuspension_NeedsLevel13(t *testing.T) {
+// A node of 0.12.0 would ignore the suspension.
+func TestSuspension_RaisesTheLevel(t *testing.T) {
 	t.Parallel()
 	s := openShop(t, nil, nil)
 	p := s.Register()
 	s.Cluster.SetLevel(state.Level12)
-	_, err := s.Server.Sellers().DisableOrganization(t.Context(), apitest.Operator, p.Org, false, "")
-	if org, _ := s.Cluster.Organization(p.Org); err == nil || !strings.Contains(err.Error(), "level") || org.DisabledAt != 0 {
-		t.Errorf("got %v and %+v, want a refusal that names the level", err, org)
+	s.disable(p.Org, false)
+	if got := s.Cluster.Level(); got != state.Level13 {
+		t.Errorf("got level %d, want 13", got)
 	}
 }
 
