@@ -89,9 +89,7 @@ func TestTakeover_GeneratedPairs(t *testing.T) {
 		if hasParent {
 			added = cured
 		}
-		if hasParent && random.IntN(2) == 0 {
-			ofNew = ofAbove
-		} else {
+		if inherits := hasParent && random.IntN(2) == 0; !inherits {
 			added += rules(ofNew)
 		}
 		got := strings.Join(changeFindings(t, own, takeoverTitle, above, above+added), "\n")
