@@ -23,7 +23,7 @@ var defaultCostCauses = [price.Causes]string{
 	price.Interrupted: "the gateway gave up on the response. Check the upstream, and the route's timeout, idle_timeout and max_answer_bytes",
 	price.Dropped:     "the upstream left the response unfinished. Check the upstream, and set cost_per_event",
 	price.Unasked:     "the upstream was not asked for the usage. " + strictJSONCure,
-	price.Omitted:     "the response stated no cost. Compare cost_fields or cost_header with a real response; a chat stream needs include_usage",
+	price.Omitted:     "the response stated no cost. Compare token_prices, cost_fields or cost_header with a real response; a chat stream needs include_usage",
 }
 
 // defaultCosts counts one route's requests whose cost is read from the response. It is safe for concurrent use.

@@ -100,7 +100,7 @@ func (x *exchange) mustState() bool { return x.route.Settings.IncludeUsageByPath
 
 // unstatedStreamCure says what to do if the exchange's stream was finished, and has stated no cost.
 func (x *exchange) unstatedStreamCure() string {
-	const compare = "Compare cost_fields or cost_header with a real stream"
+	const compare = "Compare token_prices, cost_fields or cost_header with a real stream"
 	switch {
 	case x.unasked():
 		return strictJSONCure

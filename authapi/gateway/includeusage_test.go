@@ -101,7 +101,7 @@ func TestIncludeUsage_ByPath(t *testing.T) {
 		"another spelling":         {true, fields, "/chat/%43ompletions/", chatModel, statedCost, ""},
 		"another path":             {true, fields, "/chat", chatModel, defaultCost, "exact = true and include_usage = true"},
 		"a broken stream":          {true, fields, "/chat", events(chatText), eventCost, ""},
-		"a cost in a header":       {true, header, "/completions", chatModel, eventCost, "Compare cost_fields or cost_header"},
+		"a cost in a header":       {true, header, "/completions", chatModel, eventCost, "Compare token_prices, cost_fields or cost_header"},
 		"an upstream that ignores": {true, fields, "/completions", events(chatText + chatDone), eventCost, "may not support stream_options"},
 		"without the default":      {false, fields, "/chat/completions", chatModel, eventCost, "exact = true and include_usage = true"},
 	} {

@@ -97,6 +97,7 @@ func (a *Admission) AwaitUpstream(m *meter.Meter, row *meter.Request, tagged boo
 		moneyOrSlot := it.sold || it.prices != nil || it.slots
 		return it.open && moneyOrSlot
 	}
+	tagged = tagged || slices.ContainsFunc(a.items, func(it item) bool { return it.labelsUsage() })
 	if !tagged && !slices.ContainsFunc(a.items, atStake) {
 		return
 	}
@@ -228,7 +229,7 @@ func (a *Admission) settle(e *Ending, freeSlots bool) (unpriced uint64) {
 	if a.row != nil {
 		tagIsFinal := e.Kind != Passed && e.Kind != Answering // until then, the answer's body may still bring it
 		if a.row.awaitsTag && tagIsFinal {
-			a.row.Tag = e.Tag
+			a.row.Tag = a.usageTag(e)
 			a.row.awaitsTag = false
 		}
 		a.report(changed)
@@ -236,13 +237,27 @@ func (a *Admission) settle(e *Ending, freeSlots bool) (unpriced uint64) {
 	return unpriced
 }
 
+// labelsUsage reports whether the response's model is the usage row's tag, if the route finds none.
+func (it *item) labelsUsage() bool { return it.byModel && !it.shadow }
+
+// usageTag returns the tag of the usage row.
+func (a *Admission) usageTag(e *Ending) string {
+	for i := range a.items {
+		if it := &a.items[i]; it.labelsUsage() {
+			return it.tag(e)
+		}
+	}
+	return e.Tag
+}
+
 // noteTag notes whether an item has paid the price for other tags by mistake. An error or half a response may well lack its tag.
 func (a *Admission) noteTag(it *item, e *Ending) {
 	if !it.byTag || it.shadow || it.paid == 0 || !price.Succeeded(e.Answer) {
 		return
 	}
-	if listed, ok := it.prices.Misses(e.Tag); ok {
-		a.miss = TagMiss{Policy: it.name, Tag: e.Tag, Listed: listed, Units: it.paid}
+	tag := it.tag(e)
+	if listed, ok := it.prices.Misses(tag); ok {
+		a.miss = TagMiss{Policy: it.name, Tag: tag, Listed: listed, Units: it.paid}
 	}
 }
 
@@ -423,7 +438,7 @@ func (d *Decision) addItem() *item {
 	it.stated = d.Stated > 0 && charge.Cost == d.Stated
 	if d.readsAnswer(p) {
 		it.prices = d.pricesOf(p)
-		it.byTag = d.awaitsTag(it.prices)
+		it.byTag, it.byModel = d.awaitsTag(it.prices), d.tagsByModel(it.prices)
 		it.routeCost = d.cost // charge.Cost is only an estimate, and an error without a stated cost must not pay it
 	}
 	it.held = d.holds(p, charge)

@@ -93,7 +93,7 @@ func (p *Policy) CheckCharge(routes []route.Route) error {
 	case p.Charge != "" && p.Charge != ChargeBefore && p.Charge != ChargeAfter:
 		return fmt.Errorf(`want the charge "before" or "after", not %.80q`, p.Charge)
 	case p.Charge != "" && !slices.Contains(p.By, ByDescriptor):
-		return errors.New("charge is only for descriptors: a route's cost comes from cost_header or cost_fields, and a check has a field for it")
+		return errors.New("charge is only for descriptors: a route's cost comes from token_prices, cost_header or cost_fields, and a check has a field for it")
 	case p.Rule.Algorithm == limiter.Slots && setsCharges:
 		return errors.New("a request takes one slot whatever it costs, so slots have no cost, hold or refund")
 	case finder != nil && len(p.Routes) == 0:
@@ -105,7 +105,7 @@ func (p *Policy) CheckCharge(routes []route.Route) error {
 	case p.HoldPerKiB < 0 || p.HoldPerKiB > MaxCost:
 		return fmt.Errorf("want a hold_per_kib of 0 to %d, not %d", MaxCost, p.HoldPerKiB)
 	case p.HoldPerKiB > 0 && !p.awaitsAnswers():
-		return errors.New("hold_per_kib is an advance on the cost that a response states, so it needs cost_header or cost_fields")
+		return errors.New("hold_per_kib is an advance on the cost that a response states, so it needs token_prices, cost_header or cost_fields")
 	case p.Rule.Limit > 0 && p.Hold > 0 && Never(p.Rule, p.Hold):
 		return fmt.Errorf("hold is %d and the policy admits at most %d at once, so no request could pass", p.Hold, capacityOf(p.Rule))
 	}

@@ -66,6 +66,7 @@ type tariff struct {
 	refund    statuses    // the statuses for which the request pays nothing
 
 	byTag   bool // the response's tag chooses among the prices
+	byModel bool // if the route finds no tag, the response's model is the tag
 	stated  bool // a service has stated routeCost
 	held    bool // the settlement of a hold states the cost
 	sold    bool // a customer's quota or balance
@@ -138,6 +139,14 @@ func (t *tariff) pays(e *Ending) (int64, basis) {
 	return t.routeCost, fixed
 }
 
+// tag returns the tag that chooses among the policy's prices, or "".
+func (t *tariff) tag(e *Ending) string {
+	if t.byModel && e.Tag == "" && e.Kind != Answering { // until then, the body is being scanned
+		return price.Model(e.Answer)
+	}
+	return e.Tag
+}
+
 // refunds reports whether the policy's refund list has the status of the upstream, or that of the gateway's own error.
 func (t *tariff) refunds(e *Ending) bool {
 	return t.refund.has(e.Status) || t.refund.has(e.GatewayStatus)
@@ -152,12 +161,13 @@ func (t *tariff) excuses(e *Ending) bool {
 
 // paysForAnswer is pays for a policy that reads its cost from the response.
 func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
-	row := t.prices.For(e.Tag)
+	tag := t.tag(e)
+	row := t.prices.For(tag)
 	switch {
 	case t.byTag && e.Kind == Answering:
 		// The body may still bring the tag. A charge now would bill a cheap model at the price for unknown ones.
 		return 0, notYet
-	case t.byTag && e.Kind == Cut && e.Tag == "" && !row.Finder.CountsEvents(e.Answer):
+	case t.byTag && e.Kind == Cut && tag == "" && !row.Finder.CountsEvents(e.Answer):
 		// The price for an unknown tag is usually the highest, and it is this node's fault that the tag is unknown.
 		return 0, waived
 	case row.Finder == nil: // a fixed price, or the route's cost, applies even if the response is interrupted

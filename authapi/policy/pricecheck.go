@@ -67,13 +67,12 @@ func (p *Policy) checkPrice(row *price.Row) error {
 
 var (
 	errNeedsRoutes  = errors.New("a cost from the response needs routes: name those whose responses state it")
-	errNeedlessHold = errors.New("hold is an advance on the cost that a response states, so it needs cost_header or cost_fields")
+	errNeedlessHold = errors.New("hold is an advance on the cost that a response states, so it needs token_prices, cost_header or cost_fields")
 )
 
 // awaitsAnswers reports whether an answer can decide what a request costs.
 func (p *Policy) awaitsAnswers() bool {
-	return p.Cost.Header != "" || len(p.Cost.Fields) > 0 ||
-		slices.ContainsFunc(p.Prices, func(r price.Row) bool { return len(r.Fields) > 0 || len(r.Tags) > 0 })
+	return p.Cost.IsSet() || slices.ContainsFunc(p.Prices, func(r price.Row) bool { return r.Tokens != nil || len(r.Fields)+len(r.Tags) > 0 })
 }
 
 // checkUpstreams returns an error if the policy reads a cost from the answers of a route that cannot state it.
@@ -105,27 +104,21 @@ func (p *Policy) PriceNotes(routes []route.Route) (notes []string) {
 		return nil
 	}
 	routes = slices.DeleteFunc(slices.Clone(routes), func(r route.Route) bool { return !p.hasRoute(nameOf(&r)) })
-	notes = billedTwiceNotes(p.Cost.Fields, p.Cost.PerMillion)
+	notes = sourceNotes(p.Cost)
 	for i, row := range p.Prices {
-		note := p.rowNote(i, routes)
+		note := p.rowNote(i, table, routes)
 		if note != "" {
 			notes = append(notes, fmt.Sprintf("prices[%d] %s", i, note))
 		}
-		if len(row.Fields)+len(row.PerMillion) == 0 {
+		if !row.PricesAnswers() {
 			continue
 		}
-		if len(row.Fields) == 0 {
-			row.Fields = p.Cost.Fields
-		}
-		if len(row.PerMillion) == 0 {
-			row.PerMillion = p.Cost.PerMillion
-		}
-		for _, twice := range billedTwiceNotes(row.Fields, row.PerMillion) {
-			notes = append(notes, fmt.Sprintf("in prices[%d], %s", i, twice))
+		for _, note := range sourceNotes(row.Source(p.Cost)) {
+			notes = append(notes, fmt.Sprintf("in prices[%d], %s", i, note))
 		}
 	}
-	if p.ownPriceIsHidden(table, routes) {
-		notes = append(notes, "cost_per_million never applies, because rows of prices replace it for all requests: "+
+	if hidden := p.hiddenOwnPrice(table, routes); hidden != "" {
+		notes = append(notes, hidden+" never applies, because rows of prices replace it for all requests: "+
 			"give those rows tags or routes, or remove it")
 	}
 	notes = append(notes, p.unpricedNotes(table, routes)...)
@@ -147,6 +140,14 @@ func (p *Policy) PriceNotes(routes []route.Route) (notes []string) {
 		}
 	}
 	return notes
+}
+
+// sourceNotes returns warnings about the prices of one table of the settings.
+func sourceNotes(s price.Source) []string {
+	if s.Tokens != nil && len(s.Fields) > 0 && len(s.PerMillion) == 0 {
+		return []string{"the surcharges in cost_fields have no price, so each that a response counts costs one unit: set cost_per_million"}
+	}
+	return billedTwiceNotes(s.Fields, s.PerMillion)
 }
 
 // includedCounts has the endings of fields whose tokens another field includes, and the ending of that field. Audio tokens and cache
@@ -183,14 +184,22 @@ func billedTwiceNotes(fields []string, prices []int64) (notes []string) {
 	return notes
 }
 
-// ownPriceIsHidden reports whether the policy has prices for its fields that no request pays. routes are the policy's.
-func (p *Policy) ownPriceIsHidden(table *price.Table, routes []route.Route) bool {
-	inherits := func(row *price.Price) bool { return row.Cost == nil && len(row.PerMillion) == 0 }
+// hiddenOwnPrice returns the policy's setting with prices that no request pays, or "". routes are the policy's.
+func (p *Policy) hiddenOwnPrice(table *price.Table, routes []route.Route) string {
+	setting, replaces := "cost_per_million", func(row *price.Price) bool { return row.Tokens != nil || len(row.PerMillion) > 0 }
+	if p.Cost.Tokens != nil {
+		setting, replaces = "token_prices", func(row *price.Price) bool { return row.Tokens != nil || len(row.Fields) > 0 }
+	}
+	inherits := func(row *price.Price) bool { return row.Cost == nil && !replaces(row) }
 	pays := func(r route.Route) bool {
 		prices := table.At(nameOf(&r))
 		return inherits(prices.Untagged) || slices.ContainsFunc(prices.Tagged, inherits)
 	}
-	return len(p.Cost.PerMillion) > 0 && len(routes) > 0 && !slices.ContainsFunc(routes, pays)
+	hasPrices := p.Cost.Tokens != nil || len(p.Cost.PerMillion) > 0
+	if !hasPrices || len(routes) == 0 || slices.ContainsFunc(routes, pays) {
+		return ""
+	}
+	return setting
 }
 
 // unpricedNotes returns warnings about answers that state no cost. routes are the policy's.
@@ -218,7 +227,7 @@ func (p *Policy) unpricedNotes(table *price.Table, routes []route.Route) (notes 
 	if lacksPerEvent {
 		notes = append(notes, "cost_per_event is not set, so a stream that is interrupted pays the default cost; after a provider error, "+
 			"which a customer may be able to provoke, it pays only what it has stated: if responses are streamed, set cost_per_event "+
-			"to the price of one token of output")
+			"to the price of one token of output, which token_prices does by itself")
 	}
 	return notes
 }
@@ -290,20 +299,22 @@ func (p *Policy) paidRule(r *route.Route, method string) int {
 	return i
 }
 
-// getsTags reports whether the route's requests can have a tag. At a route without an upstream, a service can state it.
-func getsTags(r *route.Route) bool { return r.TagField != "" || r.TagHeader != "" || !hasUpstream(r) }
+// getsTags reports whether the route's requests can have a tag under a policy's prices. At a route without an upstream, a service can state it.
+func getsTags(r *route.Route, table *price.Table) bool {
+	return r.TagField != "" || r.TagHeader != "" || !hasUpstream(r) || price.ByModel(table.At(nameOf(r)))
+}
 
 // rowNote returns a warning about the i-th price, or "". routes are the policy's.
-func (p *Policy) rowNote(i int, routes []route.Route) string {
+func (p *Policy) rowNote(i int, table *price.Table, routes []route.Route) string {
 	row := &p.Prices[i]
-	mayHaveTag := func(r route.Route) bool { return getsTags(&r) && p.parents.Selects(row.Routes, nameOf(&r)) }
+	mayHaveTag := func(r route.Route) bool { return getsTags(&r, table) && p.parents.Selects(row.Routes, nameOf(&r)) }
 	first := slices.IndexFunc(p.Prices[:i], func(earlier price.Row) bool { return p.hides(&earlier, row) })
-	setsNothing := row.Cost == nil && len(row.Fields)+len(row.PerMillion) == 0 && cmp.Or(row.Default, row.PerEvent, row.Hold) == 0
+	setsNothing := row.Cost == nil && !row.PricesAnswers() && cmp.Or(row.Default, row.PerEvent, row.Hold) == 0
 	switch {
 	case first >= 0:
 		return fmt.Sprintf("never applies, because prices[%d] matches first: put it before that row", first)
 	case len(row.Tags) == 0 && setsNothing:
-		return "has no price, so its requests pay the policy's price, or else the route's cost: add cost or cost_per_million"
+		return "has no price, so its requests pay the policy's price, or else the route's cost: add token_prices, cost or cost_per_million"
 	case len(row.Tags) == 0: // the other warnings are about tags
 	case len(routes) > 0 && !slices.ContainsFunc(routes, mayHaveTag):
 		return "has tags, but the gateway reads no tag at its routes: set tag_field or tag_header there"

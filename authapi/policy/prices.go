@@ -30,7 +30,12 @@ func (d *Decision) pricesOf(p *Limit) *price.List {
 
 // awaitsTag reports whether the tag of the request's answer will choose among the prices.
 func (d *Decision) awaitsTag(prices *price.List) bool {
-	return len(prices.Tagged) > 0 && d.Proxied && d.Sent != nil && d.Sent.Tagger != nil
+	return len(prices.Tagged) > 0 && d.Proxied && d.Sent != nil && (d.Sent.Tagger != nil || d.tagsByModel(prices))
+}
+
+// tagsByModel reports whether the model that the request's answer names can be its tag under these prices.
+func (d *Decision) tagsByModel(prices *price.List) bool {
+	return price.ByModel(prices) && d.Sent != nil && d.Sent.Settings.TagField == ""
 }
 
 // readsAnswer reports whether the request's answer will decide its cost under p.

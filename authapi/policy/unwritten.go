@@ -47,14 +47,14 @@ func UnwrittenPrices(p *Policy, routes []route.Route) (list []Unwritten) {
 		}
 	}
 	// Rows with tags are meant for the routes that get tags. If there are no such routes, tag_field is missing.
-	someGetTags := slices.ContainsFunc(routes, func(r route.Route) bool { return p.hasRoute(nameOf(&r)) && getsTags(&r) })
+	someGetTags := slices.ContainsFunc(routes, func(r route.Route) bool { return p.hasRoute(nameOf(&r)) && getsTags(&r, table) })
 	for i := range routes {
 		r := &routes[i]
 		if !p.hasRoute(nameOf(r)) {
 			continue
 		}
 		prices := table.At(nameOf(r))
-		meantForTags := getsTags(r) || !someGetTags
+		meantForTags := getsTags(r, table) || !someGetTags
 		if u, ok := p.otherTags(r, prices); ok && meantForTags {
 			u.Route = i
 			list = append(list, u)
@@ -76,7 +76,7 @@ func (p *Policy) otherTags(r *route.Route, prices *price.List) (u Unwritten, ok 
 	if base.Finder != nil {
 		u.Kind = OtherTagsCountFields
 		// A row that changes only an estimate, such as cost_default, leaves all tags with the same price.
-		hasPrice := func(row *price.Price) bool { return row.Cost != nil || len(row.PerMillion) > 0 }
+		hasPrice := func(row *price.Price) bool { return row.Cost != nil || row.Tokens != nil || len(row.PerMillion) > 0 }
 		return u, price.CountsFields(base.Finder) && slices.ContainsFunc(prices.Tagged, hasPrice)
 	}
 	u.Kind = OtherTagsPayRule

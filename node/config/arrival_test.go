@@ -222,6 +222,9 @@ func convertedSettings(t *testing.T) map[string]arrival {
 		"routes.0.upstream_headers":          {write(t, "Name: value"), ".Routes.0.UpstreamHeaders.Name", "value"},
 		"limits.policies.0.cost_per_million": {"[3, 15]", ".Limits.Policies.0.Cost.PerMillion", "[3 15]"},
 
+		"limits.policies.0.token_prices":          {"{ input = 3, output = 15 }", ".Limits.Policies.0.Cost.Tokens.CachedInput", 3},
+		"limits.policies.0.prices.0.token_prices": {"{ input = 3, output = 15 }", ".Limits.Policies.0.Prices.0.Tokens.Output", 15},
+
 		"auth.issuers.0.jwks":                             {publicJWK, ".Auth.Issuers.0.JWKS", publicJWK},
 		"auth.issuers.0.ca_file":                          {ca, ".Auth.Issuers.0.CA", "certificates"},
 		"auth.issuers.0.jwks_token_file":                  {tokenFile, ".Auth.Issuers.0.JWKSTokenFile", tokenFile},

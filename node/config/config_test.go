@@ -118,6 +118,9 @@ func TestExample_DecodesStrictlyWithEverySetting(t *testing.T) {
 	if err := cfg.resolve(path); err != nil {
 		t.Fatal(err)
 	}
+	fixed, byTokens := cfg.Limits.Policies[0].Prices[0], cfg.Limits.Policies[0].Prices[0] // a row cannot have both prices
+	fixed.TokenPrices, byTokens.Cost = nil, nil
+	cfg.Limits.Policies[0].Prices = []PriceConfig{fixed, byTokens}
 	if err := cfg.Validate(); err != nil {
 		t.Errorf("the example with all its settings is not valid: %v", err)
 	}

@@ -66,9 +66,9 @@ window = "1s"
 		"routes = ['llm']\ncost_fields = ['a']\ncost_per_million = [3]":  "",
 		"routes = ['llm']\ncost_fields = ['a']\ncost_per_million = [-3]": "",
 		"cost_per_million = [3]":                                         "one price for each of cost_fields",
-		"hold = 5":                                                       "needs cost_header or cost_fields",
+		"hold = 5":                                                       "needs token_prices, cost_header or cost_fields",
 		"cost_header = 'X'":                                              "needs routes",
-		"cost_default = 5":                                               "needs a header or fields",
+		"cost_default = 5":                                               "needs token_prices, cost_header or cost_fields",
 		"charge = 'after'":                                               "only for descriptors",
 		"charge = 'later'":                                               `not "later"`,
 	} {

@@ -265,7 +265,7 @@ func (c *Config) apiLimits() (authapi.LimitConfig, error) {
 			Charge: p.Charge, Prices: apiPrices(p.Prices),
 			Cost: authapi.CostSource{
 				Header: p.CostHeader, Fields: slices.Clone(p.CostFields), PerMillion: slices.Clone(p.CostPerMillion),
-				Default: p.CostDefault, PerEvent: p.CostPerEvent,
+				Tokens: p.TokenPrices.sheet(), Default: p.CostDefault, PerEvent: p.CostPerEvent,
 			},
 		}
 		policy.OriginalName = p.OriginalName

@@ -343,6 +343,7 @@ func policyValues(p PolicyConfig) []tomlfile.Value {
 	l.IfSet("layers", "routes", "plans", "environments", "methods")
 	listRule(l, p.RuleConfig)
 	l.IfSet("plan_limits", "refund", "notify_at")
+	l.IfSet("token_prices")
 	priced := p.CostHeader != "" || len(p.CostFields) > 0 || p.CostDefault != 0
 	l.If(priced, "cost_header", "cost_fields", "cost_per_million", "cost_default")
 	l.IfSet("cost_per_event", "hold", "hold_per_kib", "low_at", "charge")

@@ -208,6 +208,7 @@ func (c *Config) fillEntries() {
 		}
 		c.fillRule(fmt.Sprintf("limits.policies[%d]", i), &p.RuleConfig)
 	}
+	c.includeUsageForTokens()
 	for i := range c.Admin.Tokens {
 		if t := &c.Admin.Tokens[i]; t.Calls == nil {
 			t.Calls = []string{}

@@ -31,6 +31,7 @@ type PolicyConfig struct {
 	LowAt      int64            `toml:"low_at" level:"5"`      // the default of new balances; 0: none
 	Shadow     bool             `toml:"shadow" level:"1"`      // evaluated, counted and logged, never enforced
 
+	TokenPrices *TokenPrices `toml:"token_prices" level:"13"` // nil: none
 	// Where the answers of the routes state what a request has cost, and the cost of an answer that does not.
 	CostHeader  string   `toml:"cost_header" level:"4,nonempty"`
 	CostFields  []string `toml:"cost_fields" level:"4,nonempty"`
@@ -141,6 +142,7 @@ func (v *validator) policies() {
 			v.fail(fmt.Sprintf("limits.policies[%d]", i), "%v", err)
 		}
 	}
+	v.unwrittenTokenPrices()
 	var tooMany *authapi.TooManyPoliciesError
 	if errors.As(authapi.CheckPolicies(limits, list), &tooMany) {
 		last := tooMany.Policies[authapi.MaxCharges-1] // the first that is one too many
@@ -186,6 +188,7 @@ func (v *validator) policy(i int) {
 	for j, row := range p.Prices {
 		v.words(fmt.Sprintf("%s.prices[%d].routes", key, j), row.Routes, routes)
 	}
+	v.tokenPrices(key, &p)
 	v.policyReach(key, p, len(routes) > 0)
 }
 

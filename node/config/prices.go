@@ -24,6 +24,8 @@ type PriceConfig struct {
 	CostDefault    int64    `toml:"cost_default" level:"6"`
 	CostPerEvent   int64    `toml:"cost_per_event" level:"8"`
 	Hold           int64    `toml:"hold" level:"6"`
+
+	TokenPrices *TokenPrices `toml:"token_prices" level:"13"` // nil: none
 }
 
 // copyPrices returns a deep copy, in which empty lists are nil.
@@ -44,7 +46,7 @@ func copyPrices(rows []PriceConfig) (copied []PriceConfig) {
 func apiPrices(rows []PriceConfig) (list []price.Row) {
 	for _, r := range copyPrices(rows) {
 		list = append(list, price.Row{
-			Routes: r.Routes, Tags: r.Tags, Cost: r.Cost, Fields: r.CostFields, PerMillion: r.CostPerMillion,
+			Routes: r.Routes, Tags: r.Tags, Cost: r.Cost, Tokens: r.TokenPrices.sheet(), Fields: r.CostFields, PerMillion: r.CostPerMillion,
 			Default: r.CostDefault, PerEvent: r.CostPerEvent, Hold: r.Hold,
 		})
 	}
@@ -122,13 +124,21 @@ func (c *Config) paidTimeoutFindings() (found []Finding) {
 }
 
 // unwrittenPriceFindings names the requests that would pay a price that nobody has written for them.
-func (c *Config) unwrittenPriceFindings() (found []Finding) {
+func (c *Config) unwrittenPriceFindings() []Finding {
+	return c.unwrittenPrices(func(*PolicyConfig) bool { return true })
+}
+
+// unwrittenPrices is unwrittenPriceFindings for some of the policies.
+func (c *Config) unwrittenPrices(selects func(*PolicyConfig) bool) (found []Finding) {
 	limits, err := c.apiLimits()
 	if err != nil {
 		return nil
 	}
 	list := routes.API(c.Routes)
 	for i := range limits.Policies {
+		if !selects(&c.Limits.Policies[i]) {
+			continue
+		}
 		for _, u := range policy.UnwrittenPrices(&limits.Policies[i], list) {
 			if !c.hasWrittenCosts(u) {
 				found = append(found, c.unwrittenPriceFinding(i, u))
@@ -158,7 +168,7 @@ func (c *Config) unwrittenPriceFinding(i int, u policy.Unwritten) Finding {
 	if u.Kind == policy.GetPaysDefault {
 		return Finding{
 			Setting: key, Refused: true, Subject: "GET under " + subject,
-			Cause: fmt.Sprintf("%sa GET whose response lacks the cost_fields, such as a list of models, pays the cost_default of %d.", where, u.Default),
+			Cause: fmt.Sprintf("%sa GET whose response states no cost, such as a list of models, pays the cost_default of %d.", where, u.Default),
 			Cure: `Admit only POST in the route's rules. Give each free path its own route, with exact = true and ` +
 				`rules = [{ methods = ["GET"], cost = 0 }]. If you set methods in the policy instead, all other methods become free`,
 		}
@@ -168,10 +178,16 @@ func (c *Config) unwrittenPriceFinding(i int, u policy.Unwritten) Finding {
 	if u.OnlyUntagged {
 		who = "a request without a tag"
 	}
-	if u.Kind == policy.OtherTagsCountFields {
+	const keepRows = " in the policy to your highest prices, and keep the rows for the cheaper tags"
+	switch {
+	case u.Kind == policy.OtherTagsCountFields:
 		f.Cause = where + who + " pays one unit for each unit of the cost_fields."
-		f.Cure = "Set cost_per_million in the policy to your highest prices, and keep the rows for the cheaper tags"
-	} else {
+		f.Cure = "For a model's tokens, write token_prices = { input = …, output = … } in place of cost_fields and cost_per_million, " +
+			"in the policy and in its rows. Otherwise, set cost_per_million" + keepRows
+	case p.hasSheet():
+		f.Cause = where + who + " pays one unit, because no price is written for it."
+		f.Cure = "Set token_prices" + keepRows
+	default:
 		f.Cause = where + who + " pays one unit, because no price is written for it."
 		f.Cure = "End prices with a row that has no tags and your highest price, such as { cost = 100 }"
 	}
@@ -182,12 +198,12 @@ func (c *Config) unwrittenPriceFinding(i int, u policy.Unwritten) Finding {
 func (c *Config) includeUsageByPath() {
 	for i := range c.Routes {
 		if c.origins.Omitted(routes.Key(i) + ".include_usage") {
-			routes.IncludeUsageByPath(&c.Routes[i])
+			routes.IncludeUsageByPath(&c.Routes[i], true)
 		}
 	}
 }
 
-// usageValues lists the edition's default of include_usage at the routes at which it has an effect.
+// usageValues lists that default of include_usage at the routes at which it has an effect.
 func (c *Config) usageValues() (list []tomlfile.Value) {
 	all := routes.API(c.Routes)
 	parents := route.ParentsOf(all)
@@ -195,7 +211,7 @@ func (c *Config) usageValues() (list []tomlfile.Value) {
 		name := cmp.Or(r.Name, r.PathPrefix)
 		readsFields := func(p PolicyConfig) bool {
 			inRow := slices.ContainsFunc(p.Prices, func(row PriceConfig) bool { return len(row.CostFields) > 0 })
-			return parents.Selects(p.Routes, name) && (len(p.CostFields) > 0 || inRow)
+			return parents.Selects(p.Routes, name) && (len(p.CostFields) > 0 || inRow || p.hasSheet())
 		}
 		if r.IncludeUsageByPath && slices.ContainsFunc(c.Limits.Policies, readsFields) {
 			list = append(list, tomlfile.Value{Key: "routes." + name + ".include_usage", Text: "true for paths that end in /completions"})

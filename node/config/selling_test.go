@@ -43,7 +43,7 @@ func TestSettingsOfWhatIsSold(t *testing.T) {
 		{balance + "by = ['key']\nshadow = true", "shadow: is not possible"},
 		{balance + "by = ['key']\nplan_limits = { none = 1 }", "plan_limits: means nothing"},
 		{balance + "by = ['key']\nnotify_at = [80]", "notify_at: needs a quota"},
-		{balance + "by = ['key']\nhold_per_kib = 1", "needs cost_header or cost_fields"},
+		{balance + "by = ['key']\nhold_per_kib = 1", "needs token_prices, cost_header or cost_fields"},
 		{balance + "by = ['key']\nlow_at = -1", "low_at: want 0 to"},
 		{owner + "low_at = 5", "low_at: needs algorithm"},
 		{slots + "by = ['key']", "limit: is missing"},

@@ -108,6 +108,14 @@ func valueText(v reflect.Value) string {
 			pairs = append(pairs, valueText(name)+" = "+valueText(v.MapIndex(name)))
 		}
 		return inlineTable(pairs)
+	case v.Kind() == reflect.Struct: // a table that may be missing as a whole; its nil fields are not set
+		var pairs []string
+		for name, field := range parts("", v) {
+			if text := valueText(field); text != "" {
+				pairs = append(pairs, name+" = "+text)
+			}
+		}
+		return inlineTable(pairs)
 	case v.Kind() == reflect.String || v.Type() == reflect.TypeFor[Duration]():
 		return fmt.Sprintf("%q", v.Interface())
 	}

@@ -137,6 +137,7 @@ const (
 
 	// Level13 is the level of 0.13.0.
 	//   - An operator can disable an organization.
+	//   - A policy in the live settings, and a row of its prices, can have token_prices.
 	Level13 = 13
 )
 

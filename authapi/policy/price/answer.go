@@ -118,7 +118,7 @@ const (
 // Early returns the cost if the answer's header decides it, so that the body need not be awaited.
 func (m *Finder) Early(a *Answer) (cost int64, ok bool) {
 	cost, _ = m.stated(a.Header)
-	return cost, cost > 0 && len(m.fields) == 0 && !a.Chunked
+	return cost, cost > 0 && !m.HasFields() && !a.Chunked
 }
 
 // Judge returns the cost that an answer has stated by its end, or 0. A trailer replaces the header. If there are fields too, the
@@ -127,13 +127,14 @@ func (m *Finder) Judge(a *Answer) (int64, Outcome) {
 	if a == nil {
 		return 0, Unpriced
 	}
-	cost, greatestField := m.sum(a.Body)
+	millionths, greatestField := m.sum(a.Body)
+	cost := wholeUnits(millionths)
 	if trailer, ok := m.stated(a.Trailer); ok {
 		return max(cost, trailer), Stated
 	}
 	header, inHeader := m.stated(a.Header)
 	cost = max(cost, header)
-	if header > 0 && len(m.fields) == 0 {
+	if header > 0 && !m.HasFields() {
 		return cost, Stated
 	}
 	var seen progress
@@ -147,12 +148,13 @@ func (m *Finder) Judge(a *Answer) (int64, Outcome) {
 	failedBeforeOutput := seen.failed() && !seen.served
 	placeholder := a.Body.stream && header == 0 && greatestField <= 0 // in a stream, 0 is not a cost
 	early := a.Body.DeclaresStream() && seen.usageDue                 // a finish_reason ends the output, but the final usage comes after it
+	lacksCost := cost == 0 && (m.sheet == nil || greatestField <= 0)  // a sheet's price of 0 is a cost
 	switch cause := a.Cause(); {
 	case stated && a.finished() && !seen.failed() && !placeholder && !early:
 		return cost, Stated
 	case a.delivers() && cause == Unasked:
 		return cost, Unpriced // if its events were counted, a client could get the input for free by the way it writes its request
-	case a.MustState && m.HasFields() && cost == 0 && FinishedStream(a):
+	case a.MustState && m.HasFields() && lacksCost && FinishedStream(a):
 		return 0, Unpriced // its events would leave out the input
 	case a.delivers() && cause == Dropped && a.Body.decoded(a.Delivered) == 0:
 		return cost, ProviderFault
@@ -166,7 +168,7 @@ func (m *Finder) Judge(a *Answer) (int64, Outcome) {
 			return cost, Stated
 		}
 		return cost, Unserved
-	case cause == Dropped && a.Body.plain() && m.perEvent > 0:
+	case cause == Dropped && a.Body.plain() && m.pricesEvents:
 		return cost, Measured
 	}
 	return cost, Unpriced // otherwise a client that makes the answer end before its cost would get the output for free
@@ -174,21 +176,39 @@ func (m *Finder) Judge(a *Answer) (int64, Outcome) {
 
 // CountsEvents reports whether the answer pays for its events if it has no final cost. m may be nil.
 func (m *Finder) CountsEvents(a *Answer) bool {
-	return m != nil && m.perEvent > 0 && a.delivers() && a.Body.sequence()
+	return m != nil && m.pricesEvents && a.delivers() && a.Body.sequence()
 }
 
 // AddEvents returns the stated cost, plus the price of each event with output after the last one that raised that cost. It adds at
 // most bound. Call it for the outcome Counted.
 func (m *Finder) AddEvents(a *Answer, stated, bound int64) int64 {
-	var covered int64
-	for i, paths := range m.fields {
-		field := a.Body.greatest(paths)
-		hasPrice := len(m.prices) == 0 || m.prices[i] > 0
-		if hasPrice && field.value > 0 {
-			covered = max(covered, field.outputs)
+	events := m.priceOf(a.Body.scanner.progress.outputs-m.covered(a.Body), bound)
+	if m.sheet != nil { // only then can the events cost a part of a unit, which must not be rounded up twice
+		if exact, _ := m.sum(a.Body); wholeUnits(exact) == stated {
+			return wholeUnits(exact + events)
 		}
 	}
-	return min(stated+m.priceOf(a.Body.scanner.progress.outputs-covered, bound), maxCost)
+	return min(stated+wholeUnits(events), maxCost)
+}
+
+// covered returns how many of the events with output the stated cost covers.
+func (m *Finder) covered(b *Body) (events int64) {
+	if m.sheet != nil { // its prices play no part, or a price of 0 would add events to the bill
+		for _, n := range b.scanner.counts {
+			if n.value > 0 && b.scanner.counts.known() {
+				events = max(events, n.outputs)
+			}
+		}
+		return events
+	}
+	for i, paths := range m.fields {
+		field := b.greatest(paths)
+		hasPrice := len(m.prices) == 0 || m.prices[i] > 0
+		if hasPrice && field.value > 0 {
+			events = max(events, field.outputs)
+		}
+	}
+	return events
 }
 
 // bytesPerEvent is how many bytes of a plain answer cost as much as an event. A token of text has about four.
@@ -196,11 +216,10 @@ const bytesPerEvent = 4
 
 // ByBytes returns the price of the bytes that the client got, up to bound. Call it for the outcome Measured.
 func (m *Finder) ByBytes(a *Answer, bound int64) int64 {
-	return m.priceOf(a.Body.decoded(a.Delivered)/bytesPerEvent, bound)
+	return wholeUnits(m.priceOf(a.Body.decoded(a.Delivered)/bytesPerEvent, bound))
 }
 
-// priceOf returns the price of so many events, up to bound.
+// priceOf returns the price of so many events in millionths of a unit. It is at most bound whole units.
 func (m *Finder) priceOf(events, bound int64) int64 {
-	events = min(events, bound/m.perEvent+1) // or the product could overflow
-	return min(events*m.perEvent, bound)
+	return min(times(events, m.perEvent), times(bound, million))
 }

@@ -43,8 +43,13 @@ func NewBody(h http.Header, finders []*Finder, tagger *Tagger) *Body {
 		for _, path := range slices.Concat(m.fields...) {
 			b.scanner.found[path] = &number{value: -1}
 		}
+		b.scanner.readsCounts = b.scanner.readsCounts || m.sheet != nil
+		b.scanner.readsModel = b.scanner.readsModel || m.readsModel
 	}
-	if len(b.scanner.found) == 0 && !b.structured() {
+	for kind := range b.scanner.counts {
+		b.scanner.counts[kind].value = -1
+	}
+	if len(b.scanner.found) == 0 && !b.scanner.readsCounts && !b.structured() {
 		return b
 	}
 	switch strings.ToLower(h.Get("Content-Encoding")) {

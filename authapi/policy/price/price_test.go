@@ -19,8 +19,8 @@ func costOf(t *testing.T, h http.Header, body string, fields ...string) int64 {
 		b.Scan([]byte{body[i]})
 	}
 	b.Close()
-	if cost, most := m.sum(b); most >= 0 {
-		return cost
+	if millionths, most := m.sum(b); most >= 0 {
+		return wholeUnits(millionths)
 	}
 	return -1
 }

@@ -57,6 +57,11 @@ type scanner struct {
 	progress  progress
 	first     *firstEvent // nil unless the request asks to subscribe
 
+	// What a Sheet needs.
+	readsCounts, readsModel bool
+	counts                  counts
+	model                   string // with its JSON escapes
+
 	// The current line of an event stream.
 	line    []byte // its beginning
 	data    bool   // it is a data field, and the name has been read
@@ -234,22 +239,35 @@ func (v *valueState) nextElement() {
 // endNumber takes the number that has just ended.
 func (s *scanner) endNumber() {
 	v := &s.value
-	m := &s.progress.current
-	if field := s.found[string(v.path)]; field != nil && v.depth <= maxDepth && len(v.number) <= maxNumber {
-		m.cost = true
-		n, ok := parseValue(string(v.number))
-		m.realCost = m.realCost || n > 0
-		if ok && n > field.value {
-			field.value = n
-			if !slices.Contains(m.raised, field) {
-				m.raised = append(m.raised, field)
-			}
+	if field := s.found[string(v.path)]; field != nil {
+		s.raise(field)
+	}
+	if s.readsCounts {
+		if kind, ok := countPaths[string(v.path)]; ok {
+			s.raise(&s.counts[kind])
 		}
 	}
 	if v.atErrorKind() {
-		m.setErrorKind(v.number)
+		s.progress.current.setErrorKind(v.number)
 	}
 	v.number = v.number[:0]
+}
+
+// raise gives a field the number that has just ended, if that is greater.
+func (s *scanner) raise(field *number) {
+	v, m := &s.value, &s.progress.current
+	if v.depth > maxDepth || len(v.number) > maxNumber {
+		return
+	}
+	m.cost = true
+	n, ok := parseValue(string(v.number))
+	m.realCost = m.realCost || n > 0
+	if ok && n > field.value {
+		field.value = n
+		if !slices.Contains(m.raised, field) {
+			m.raised = append(m.raised, field)
+		}
+	}
 }
 
 // atErrorKind reports whether the current value says what has gone wrong, if its message is an error.
@@ -295,10 +313,16 @@ func (s *scanner) endString() {
 		m.text = true
 		m.choiceText = m.choiceText || v.atChoiceOutput()
 	}
-	for _, path := range s.tagPaths {
-		if s.tag == "" && string(v.path) == path && v.depth <= maxDepth {
-			s.tag = string(v.text)
-		}
+	if s.tag == "" && v.atOneOf(s.tagPaths) {
+		s.tag = string(v.text)
+	}
+	if s.readsModel && s.model == "" && v.atOneOf(modelPaths) {
+		s.model = string(v.text)
 	}
 	v.text = v.text[:0]
+}
+
+// atOneOf reports whether the current value has one of the paths.
+func (v *valueState) atOneOf(paths []string) bool {
+	return v.depth <= maxDepth && slices.ContainsFunc(paths, func(path string) bool { return string(v.path) == path })
 }

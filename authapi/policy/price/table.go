@@ -15,7 +15,8 @@ type Row struct {
 	Tags   []string // a * at the end makes a prefix; empty for all requests, also those without a tag
 	// Cost is a fixed price, or nil. It takes the place of the route's cost, and of any cost that the answer states.
 	Cost *int64
-	// Fields, PerMillion, Default and PerEvent are as in [Source].
+	// Tokens, Fields, PerMillion, Default and PerEvent are as in [Source]; see [Row.Source].
+	Tokens     *Sheet
 	Fields     []string
 	PerMillion []int64
 	Default    int64
@@ -60,10 +61,22 @@ func (r *Row) Compile(s Source) (*Price, error) {
 	case r.Cost == nil: // the price is not fixed
 	case *r.Cost < 0 || *r.Cost > maxCost:
 		return nil, fmt.Errorf("want a cost of 0 to %d, not %d", maxCost, *r.Cost)
-	case len(r.Fields) > 0 || len(r.PerMillion) > 0 || r.Default != 0 || r.PerEvent != 0:
-		return nil, errors.New("cost is a fixed price, so leave out cost_fields, cost_per_million, cost_default and cost_per_event")
+	case r.PricesAnswers() || r.Default != 0 || r.PerEvent != 0:
+		return nil, errors.New("cost is a fixed price, so leave out token_prices, cost_fields, cost_per_million, cost_default and cost_per_event")
 	default:
 		return &Price{Row: *r}, nil
+	}
+	finder, err := Compile(r.Source(s))
+	return &Price{Row: *r, Finder: finder}, err
+}
+
+// PricesAnswers reports whether the row itself says what to read from an answer, or what that costs.
+func (r *Row) PricesAnswers() bool { return r.Tokens != nil || len(r.Fields)+len(r.PerMillion) > 0 }
+
+// Source returns the policy's s with what the row replaces. A sheet and its surcharges are never mixed with other prices.
+func (r *Row) Source(s Source) Source {
+	if r.Tokens != nil || (s.Tokens != nil && len(r.Fields) > 0) {
+		s.Tokens, s.Fields, s.PerMillion = r.Tokens, nil, nil
 	}
 	if len(r.Fields) > 0 {
 		s.Fields = r.Fields
@@ -73,8 +86,7 @@ func (r *Row) Compile(s Source) (*Price, error) {
 	}
 	s.Default = cmp.Or(r.Default, s.Default)
 	s.PerEvent = cmp.Or(r.PerEvent, s.PerEvent)
-	finder, err := Compile(s)
-	return &Price{Row: *r, Finder: finder}, err
+	return s
 }
 
 // CostOr returns the fixed price, or routeCost if there is none.
@@ -95,6 +107,9 @@ type List struct {
 	// AllFields finds the fields of all these prices, because the tag may come after them.
 	AllFields *Finder
 }
+
+// ByModel reports whether the policy has a [Sheet]. At a route without a field for the tag, [Model] then chooses among its prices.
+func ByModel(l *List) bool { return l.AllFields.readsModel }
 
 // For returns the price for a tag.
 func (l *List) For(tag string) *Price {
@@ -124,21 +139,27 @@ func (l *List) Misses(tag string) (listed string, missed bool) {
 
 // LacksPerEvent reports whether some price reads the cost from the answer, and has no price for events.
 func (l *List) LacksPerEvent() bool {
-	lacks := func(p *Price) bool { return p.Finder != nil && p.Finder.perEvent == 0 }
+	lacks := func(p *Price) bool { return p.Finder != nil && !p.Finder.pricesEvents }
 	return lacks(l.Untagged) || slices.ContainsFunc(l.Tagged, lacks)
 }
 
 // AboveUntagged returns a tagged price that is higher than the untagged one, or nil.
-// It compares only prices that read the same fields.
+// It compares only sheets, and prices that read the same fields.
 func (l *List) AboveUntagged() *Price {
 	base := l.Untagged.Finder
-	if base == nil || len(base.prices) == 0 {
+	if base == nil {
 		return nil
 	}
 	for _, p := range l.Tagged {
-		f := p.Finder
-		alike := f != nil && len(f.prices) > 0 && slices.EqualFunc(f.fields, base.fields, slices.Equal)
-		if alike && costsMore(f.prices, base.prices) {
+		var higher bool
+		switch f := p.Finder; {
+		case f == nil:
+		case f.sheet != nil && base.sheet != nil:
+			higher = costsMore(f.sheet.prices(), base.sheet.prices())
+		case len(f.prices) > 0 && len(base.prices) > 0 && slices.EqualFunc(f.fields, base.fields, slices.Equal):
+			higher = costsMore(f.prices, base.prices)
+		}
+		if higher {
 			return p
 		}
 	}
@@ -167,6 +188,7 @@ type Table struct {
 	byRoute map[string]*List // for the routes that rows name
 	others  *List
 	prices  []*Price // of the rows, and then the policy's own
+	byModel bool     // some price has a Sheet
 }
 
 // NewTable returns the Table of a policy that reads costs from s, and has these rows. It returns nil if the policy has
@@ -181,15 +203,16 @@ func NewTable(s Source, rows []Row) *Table {
 		}
 		prices = append(prices, p)
 		t.ReadsAnswers = t.ReadsAnswers || p.Finder != nil
+		t.byModel = t.byModel || HasSheet(p.Finder)
 	}
 	if len(rows) == 0 && !t.ReadsAnswers {
 		return nil
 	}
-	t.prices, t.others = prices, newList(pricesAt(prices, "", nil))
+	t.prices, t.others = prices, t.newList(pricesAt(prices, "", nil))
 	for _, row := range rows {
 		for _, name := range row.Routes {
 			if t.byRoute[name] == nil {
-				t.byRoute[name] = newList(pricesAt(prices, name, nil))
+				t.byRoute[name] = t.newList(pricesAt(prices, name, nil))
 			}
 		}
 	}
@@ -206,7 +229,7 @@ func (t *Table) WithParents(parents map[string]string) *Table {
 	next.byRoute = maps.Clone(t.byRoute)
 	for child := range parents {
 		if t.byRoute[child] != nil {
-			next.byRoute[child] = newList(pricesAt(t.prices, child, parents))
+			next.byRoute[child] = t.newList(pricesAt(t.prices, child, parents))
 		}
 	}
 	for child := range parents {
@@ -230,12 +253,13 @@ func pricesAt(all []*Price, route string, parents map[string]string) []*Price {
 }
 
 // newList returns the List of a route's prices. The last of them matches every request.
-func newList(prices []*Price) *List {
-	l := &List{AllFields: new(Finder)}
+func (t *Table) newList(prices []*Price) *List {
+	l := &List{AllFields: &Finder{readsModel: t.byModel}}
 	seen := map[string]bool{}
 	for _, p := range prices {
 		if p.Finder != nil {
-			l.AllFields.perEvent = max(l.AllFields.perEvent, p.Finder.perEvent) // for Prepare
+			l.AllFields.pricesEvents = l.AllFields.pricesEvents || p.Finder.pricesEvents // for Prepare
+			l.AllFields.sheet = cmp.Or(l.AllFields.sheet, p.Finder.sheet)                // all sheets read the same fields
 			for _, path := range slices.Concat(p.Finder.fields...) {
 				if !seen[path] {
 					seen[path] = true

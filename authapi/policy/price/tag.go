@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"strings"
+	"unicode/utf8"
 
 	"golang.org/x/net/http/httpguts"
 )
@@ -56,8 +58,17 @@ func (t *Tagger) Tag(a *Answer) string {
 	}
 	tag := cmp.Or(a.Header.Get(t.header), a.Trailer.Get(t.header))
 	if tag == "" && a.Body.structured() {
-		tag = a.Body.scanner.tag
-		_ = json.Unmarshal([]byte(`"`+tag+`"`), &tag) // if it was cut within an escape, it stays as written
+		return unescape(a.Body.scanner.tag)
 	}
 	return tag
+}
+
+// unescape decodes the text of a JSON string. If the text was cut within an escape, it stays as written.
+func unescape(text string) string {
+	if !strings.Contains(text, `\`) && utf8.ValidString(text) {
+		return text
+	}
+	decoded := text
+	_ = json.Unmarshal([]byte(`"`+text+`"`), &decoded)
+	return decoded
 }

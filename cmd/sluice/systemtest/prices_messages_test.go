@@ -17,10 +17,9 @@ name = "credits"
 algorithm = "balance"
 by = ["owner"]
 routes = ["v1"]
-cost_fields = ["usage.prompt_tokens", "usage.completion_tokens"]
 cost_default = 20000
 cost_per_event = 15
-prices = [{ tags = ["gpt-4o"], cost_per_million = [10_000_000, 40_000_000] }]
+` + firstPrices + `
 
 [[routes]]
 name = "v1"
@@ -29,6 +28,9 @@ upstream = "UPSTREAM"
 tag_field = "model"
 rules = [{ methods = ["*"] }]
 `
+
+const firstPrices = `cost_fields = ["usage.prompt_tokens", "usage.completion_tokens"]
+prices = [{ tags = ["gpt-4o"], cost_per_million = [10_000_000, 40_000_000] }]`
 
 // chatApplication lists one model, and responds to chats with 100 tokens of input and 50 of output. A stream states them only on request.
 func chatApplication(w http.ResponseWriter, r *http.Request) {
@@ -81,7 +83,11 @@ func TestPrices_FollowingOnlyTheMessages_Long(t *testing.T) {
 	upstream := serve(t, http.HandlerFunc(chatApplication)).URL
 	settings := firstGuess
 	for _, step := range []struct{ message, old, new string }{
-		{"Set cost_per_million in the policy to your highest prices", "cost_default", "cost_per_million = [20_000_000, 80_000_000]\ncost_default"},
+		{
+			"write token_prices = { input = …, output = … } in place of cost_fields and cost_per_million, in the policy and in its rows",
+			firstPrices, `token_prices = { input = 20_000_000, output = 80_000_000 }
+prices = [{ tags = ["gpt-4o"], token_prices = { input = 10_000_000, output = 40_000_000 } }]`,
+		},
 		{
 			`Admit only POST in the route's rules. Give each free path its own route, with exact = true and rules = [{ methods = ["GET"], cost = 0 }]`,
 			`rules = [{ methods = ["*"] }]`, `rules = [{ methods = ["POST"] }]

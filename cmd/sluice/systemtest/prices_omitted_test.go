@@ -25,19 +25,16 @@ import (
 // or else by its first route.
 var silentOmissions = []struct{ field, examples, reason string }{
 	{"policies.prices", "render convert translate transcribe", "the policy then counts requests, as a policy without prices should"},
-	{"policies.prices", "two-models gemini", "all requests then pay the policy's price, which is written"},
-	{"policies.cost_per_million", "summarize", "the quota then counts tokens, which is what cost_fields alone is for"},
+	{"policies.prices", "two-models openai-anthropic gemini", "all requests then pay the policy's price, which is written"},
 	{
 		"policies.refund", "render translate summarize two-models gemini",
 		"an error then pays the fixed price or the route's cost: only the seller knows whether it has caused work",
 	},
-	{"policies.prices.cost_per_million", "two-models openai-anthropic gemini", "a row takes what it leaves out from the policy"},
-	{"policies.prices.cost_per_event", "two-models openai-anthropic gemini", "a row takes what it leaves out from the policy"},
+	{"policies.prices.token_prices", "two-models openai-anthropic gemini", "a row takes what it leaves out from the policy"},
 	{"policies.prices.cost_default", "openai-anthropic gemini", "a row takes what it leaves out from the policy"},
 	{"policies.routes", "render convert translate transcribe", "all routes then pay the written price"},
 	{"routes.parent", "convert", "the route then has no upstream, so the gateway responds with 404, and serves nothing"},
 	{"routes.rules", "convert", "the route then has its parent's rules, so test keys pay too"},
-	{"routes.tag_field", "openai-anthropic gemini", "all models at that route then pay the written price for other tags"},
 	{"routes.exact", "two-models gemini", "the paths below the route are then sold too, at its written prices"},
 	{"routes.rules.environments", "convert", "test keys then pay too. The command that creates such a key warns"},
 }
@@ -105,7 +102,7 @@ func priceExamples(t *testing.T) (examples []pricedExample) {
 	writeExample(t, headers, "Authorization: Bearer secret")
 	for _, page := range []string{"tutorial", "customers", "balances", "invoices", "charges", "prices"} {
 		for _, f := range readPage(t, "docs/sell/"+page+".md").blocks("toml") {
-			if !regexp.MustCompile(`(?m)^(prices|cost_fields|cost_header) =`).MatchString(f.text) {
+			if !regexp.MustCompile(`(?m)^(prices|token_prices|cost_fields|cost_header) =`).MatchString(f.text) {
 				continue
 			}
 			e := pricedExample{

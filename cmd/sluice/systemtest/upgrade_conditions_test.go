@@ -20,10 +20,9 @@ import (
 func newestSettings(t *testing.T) map[string]string {
 	route := fmt.Sprintf("[[routes]]\nupstream = %q\nrules = [{ methods = ['*'] }]\n", startApplication(t))
 	guarded := route + "name = 'intranet'\npath = '/'\nallowed_networks = ['198.51.100.0/24']\n"
+	const policy = "[[limits.policies]]\nname = 'tokens'\nby = ['key']\nroutes = ['intranet']\nlimit = 1000\nwindow = 'month'\n"
 	return map[string]string{
-		"parent":       guarded + route + "name = 'office'\npath = '/office'\nparent = 'intranet'\n",
-		"bypasses":     guarded + route + "name = 'office'\npath = '/office'\nbypasses = ['intranet']\n",
-		"self_service": "[scopes]\nself_service = ['orders:read']\nresources = ['orders']\n",
+		"token_prices": guarded + policy + "token_prices = { input = 1, output = 5 }\n",
 	}
 }
 
@@ -60,14 +59,14 @@ func TestUpgrade_UnknownConditions_Long(t *testing.T) {
 
 	// A backup and settings_file bring them no further, whichever version leads.
 	newer := control{startInitCluster(t, 1, "SLUICE_SECRETS__KEY_FILE="+filepath.Join(filepath.Dir(c.configFile(1)), "key.secret")), t}
-	newer.applySettings(t, documents["parent"])
+	newer.applySettings(t, documents["token_prices"])
 	newer.run(1, "backup", "--out", backup)
 	newer.end(syscall.SIGTERM, 1)
 	c.wantFailure(t, 1, needsLevel, "restore", backup, "--force", "--yes-replace", c.clusterID(1))
 	c.wantFailure(t, 3, needsLevel, "restore", backup, "--force", "--yes-replace", c.clusterID(1))
 	c.makeLeader(3)
-	writeExample(t, followed, documents["parent"])
-	c.awaitFileRefusal(3, "parent")
+	writeExample(t, followed, documents["token_prices"])
+	c.awaitFileRefusal(3, "token_prices")
 	c.makeLeader(1)
 	c.awaitFileRefusal(1, needsLevel)
 	everywhere(t, &cluster{urls: c.urls[:3]}, office, http.StatusOK)

@@ -21,7 +21,7 @@ func (r *Entry) modelSettings() []setting {
 }
 
 // IncludeUsageByPath sets [authapi.Route.IncludeUsageByPath] for a route that leaves out include_usage. No written value means that.
-func IncludeUsageByPath(r *Entry) { r.usageByPath = true }
+func IncludeUsageByPath(r *Entry, on bool) { r.usageByPath = on }
 
 func (r *Entry) asksByPath() bool { return r.usageByPath && r.gateway() && !r.IncludeUsage }
 

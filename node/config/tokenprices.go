@@ -1,0 +1,82 @@
+package config
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"sluice/authapi/policy/price"
+	"sluice/authapi/policy/route"
+	"sluice/node/config/routes"
+)
+
+// This file has token_prices. No earlier file has that setting, so the edition's rules for prices apply to it in every file.
+
+// TokenPrices has the prices of a million tokens. A price that is not written is nil. Copies of a Config share it, so it must not change.
+type TokenPrices struct {
+	Input       *int64 `toml:"input" level:"13"`
+	CachedInput *int64 `toml:"cached_input" level:"13"` // nil: Input
+	CacheWrite  *int64 `toml:"cache_write" level:"13"`  // nil: Input
+	Output      *int64 `toml:"output" level:"13"`
+}
+
+// sheet translates t, which may be nil.
+func (t *TokenPrices) sheet() *price.Sheet {
+	if t == nil {
+		return nil
+	}
+	missing := new(int64) // the validator reports it
+	input := cmp.Or(t.Input, missing)
+	return &price.Sheet{Input: *input, CachedInput: *cmp.Or(t.CachedInput, input), CacheWrite: *cmp.Or(t.CacheWrite, input), Output: *cmp.Or(t.Output, missing)}
+}
+
+// hasSheet reports whether the policy or one of its rows has token_prices.
+func (p *PolicyConfig) hasSheet() bool {
+	return p.TokenPrices != nil || slices.ContainsFunc(p.Prices, func(row PriceConfig) bool { return row.TokenPrices != nil })
+}
+
+// tokenPrices checks that each token_prices of a policy has the required prices.
+func (v *validator) tokenPrices(key string, p *PolicyConfig) {
+	check := func(table string, t *TokenPrices) {
+		if t != nil && t.Input == nil {
+			v.fail(table+".token_prices.input", "is missing: write the price of a million tokens of input")
+		}
+		if t != nil && t.Output == nil {
+			v.fail(table+".token_prices.output", "is missing: write the price of a million tokens of output, or 0 for embeddings")
+		}
+	}
+	check(key, p.TokenPrices)
+	for i, row := range p.Prices {
+		check(fmt.Sprintf("%s.prices[%d]", key, i), row.TokenPrices)
+	}
+}
+
+// unwrittenTokenPrices refuses in the policies with token_prices what the edition refuses in all of them. Stored settings only get a
+// warning, because a node's own routes may have changed since they were applied.
+func (v *validator) unwrittenTokenPrices() {
+	if v.kept {
+		return
+	}
+	for _, f := range v.c.unwrittenPrices((*PolicyConfig).hasSheet) {
+		if f.Refused {
+			v.fail(f.Setting, "%s", f)
+		}
+	}
+}
+
+// includeUsageForTokens gives the edition's default of include_usage to the routes that token_prices sells, and to no others.
+func (c *Config) includeUsageForTokens() {
+	if c.Edition != 0 { // all routes have it
+		return
+	}
+	list := routes.API(c.Routes)
+	parents := route.ParentsOf(list)
+	for i, r := range list {
+		name := cmp.Or(r.Name, r.PathPrefix)
+		inRow := func(row PriceConfig) bool { return row.TokenPrices != nil && parents.Selects(row.Routes, name) }
+		sells := func(p PolicyConfig) bool {
+			return parents.Selects(p.Routes, name) && (p.TokenPrices != nil || slices.ContainsFunc(p.Prices, inRow))
+		}
+		routes.IncludeUsageByPath(&c.Routes[i], slices.ContainsFunc(c.Limits.Policies, sells) && c.origins.Omitted(routes.Key(i)+".include_usage"))
+	}
+}
