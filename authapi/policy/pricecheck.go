@@ -147,7 +147,7 @@ func sourceNotes(s price.Source) []string {
 	if s.Tokens != nil && len(s.Fields) > 0 && len(s.PerMillion) == 0 {
 		return []string{"the surcharges in cost_fields have no price, so each that a response counts costs one unit: set cost_per_million"}
 	}
-	return billedTwiceNotes(s.Fields, s.PerMillion)
+	return append(discountNotes(s), billedTwiceNotes(s.Fields, s.PerMillion)...)
 }
 
 // includedCounts has the endings of fields whose tokens another field includes, and the ending of that field. Audio tokens and cache
