@@ -109,6 +109,7 @@ type PricedRoute struct {
 	HasHold bool
 	// TimeoutCost is what a request pays if the gateway responds with 504.
 	TimeoutCost int64
+	ReadsUsage  bool // see [price.ReadsUsage]
 }
 
 // PricedRoutes returns the priced routes of a valid policy.
@@ -130,6 +131,7 @@ func PricedRoutes(p *Policy, routes []route.Route) (list []PricedRoute) {
 			continue
 		}
 		priced := PricedRoute{Route: i, Advance: cmp.Or(row.Hold, p.Hold, cost), HasHold: cmp.Or(row.Hold, p.Hold, p.HoldPerKiB) > 0}
+		priced.ReadsUsage = price.ReadsUsage(row.Finder)
 		if !parseStatuses(p.Refund).has(http.StatusGatewayTimeout) {
 			priced.TimeoutCost = max(row.DefaultCost(priced.Advance), cost)
 		}

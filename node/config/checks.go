@@ -79,6 +79,9 @@ var checks = []check{
 	{"callers may share a counter", inForce((*Config).chosenFindings)},
 	{"a price is not what it seems", inForce((*Config).priceFindings)},
 	{"a request pays a price that nobody wrote", inForce((*Config).unwrittenPriceFindings)},
+	{"a notice never comes", inForce((*Config).shadowNoticeFindings)},
+	{"a new plan gets the base quota", compared((*Config).newPlanFindings)},
+	{"OpenAI's clients cannot read a refusal", inForce((*Config).openAIErrorFindings)},
 	{"a timeout cuts slow responses", inForce((*Config).timeoutFindings)},
 	// A secret can leak even if the live settings do not use it.
 	{"a secret is open to others", both(inForce((*Config).secretFileFindings), ofFile((*Config).secretFileFindings))},

@@ -39,6 +39,7 @@ const (
 	sampleIssuer   = "[[auth.issuers]]\nissuer = 'https://127.0.0.1:1'\naudience = 'api'\n"
 	sampleKey      = `{"kty": "OKP", "crv": "Ed25519", "x": "KbfGFdjW3A-q51TnxOscTkFfumNVAtcmbtosHwwtgWs"}`
 	samplePolicy   = "[[limits.policies]]\nname = 'p'\nlimit = 5\nwindow = '1m'\n"
+	sampleQuota    = "[[limits.policies]]\nname = 'p'\nlimit = 5\nwindow = 'month'\nby = ['key']\n"
 	sampleACME     = "http.acme = { domains = ['api.example.com'], directory = 'https://127.0.0.1:1/' }\n"
 )
 
@@ -143,6 +144,14 @@ var checkSamples = map[string]checkSample{
 	},
 	"a request pays a price that nobody wrote": {
 		says: "a tag without a row in prices", live: sampleRoute + samplePolicy + "by = ['key']\nprices = [{ tags = ['large'], cost = 2 }]",
+	},
+	"a notice never comes": {says: "writes no event", live: sampleQuota + "shadow = true\nnotify_at = [100]"},
+	"a new plan gets the base quota": {
+		says:   "the new plan team is not in plan_limits",
+		before: []string{sampleQuota + "plan_limits.none = 1"}, live: sampleQuota + "plan_limits.none = 1\n[plans.team]\nlimit = 5",
+	},
+	"OpenAI's clients cannot read a refusal": {
+		says: "errors is not set", live: strings.Replace(sampleRoute, "/app", "/v1", 1) + sampleQuota + "routes = ['app']\ncost_fields = ['usage.total_tokens']",
 	},
 	"a timeout cuts slow responses": {says: "but the shipped files allow for", live: sampleRoute + "timeout = '1h'"},
 	"a secret is open to others":    {says: "every user of this machine can read", file: "admin.token_file = 'public'"},
