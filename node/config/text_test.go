@@ -57,6 +57,8 @@ func TestLoadConfig_Texts(t *testing.T) {
 		{"```toml\nname = \"a\"\n```", "take the line with ``` out"},
 		{"[limits.anonymous]\nlimit = 1000.0", "write it without a point, as 1000"},
 		{"[limits.anonymous]\nlimit = 1e3", "write it without a point, as 1000"},
+		{"[[limits.policies]]\nnotify_at = [0.8, 1.0]", "notify_at[0]: want a whole percentage, not a fraction: write 80"},
+		{"[[limits.policies]]\nnotify_at = [0.8, 1.0]", "notify_at[1]: want a whole percentage, not a fraction: write 100"},
 		{"name = \"M\xfcller\"", ":1:10: it is not UTF-8"},
 		{"\xff\xfen\x00a\x00m\x00e\x00", "it is UTF-16: save it as UTF-8"},
 		{"name = \"a\x00b\"", "a NUL byte"},

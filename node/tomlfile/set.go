@@ -127,7 +127,12 @@ func (s *Setter) set(v reflect.Value, key string, value any) {
 		v.SetBool(b)
 	case reflect.Int, reflect.Int64, reflect.Uint64:
 		n, ok := value.(int64)
-		if f, isFloat := value.(float64); isFloat && f == math.Trunc(f) && math.Abs(f) < 1<<53 {
+		f, isFloat := value.(float64)
+		if isFloat && f > 0 && f <= 1 && strings.Contains(key, ".notify_at[") {
+			s.Fail(key, "want a whole percentage, not a fraction: write %.0f", max(100*f, 1))
+			return
+		}
+		if isFloat && f == math.Trunc(f) && math.Abs(f) < 1<<53 {
 			s.Fail(key, "want a whole number: write it without a point, as %d", int64(f))
 			return
 		}
