@@ -154,32 +154,26 @@ func (c *comparison) warnOfLongPeriods(owner string, billing calendar.Billing) {
 	}
 }
 
-// compareOverrides names the overrides that have ended or lost their end, and those that hide a new plan.
+// compareOverrides names the overrides that a change has removed or replaced, and those that hide a new plan.
 func (c *comparison) compareOverrides(id string, before, after state.Overrides, newPlan bool) {
 	inForce := func(list state.Overrides) []state.Override {
 		return slices.DeleteFunc(list.All(), func(o state.Override) bool { return o.ExpiresAt != 0 && o.ExpiresAt <= c.now.UnixMilli() })
 	}
-	var ended, lasting, kept []string
+	var ended, kept []string
 	current := inForce(after)
 	for _, o := range inForce(before) {
 		text := fmt.Sprintf("%s=%d", c.set.PolicyName(o.Policy), o.Limit)
 		if o.ExpiresAt != 0 {
 			text += " until " + web.FormatTime(o.ExpiresAt)
 		}
-		switch i := slices.IndexFunc(current, func(n state.Override) bool { return n.Policy == o.Policy }); {
-		case i < 0:
+		if !slices.Contains(current, o) {
 			ended = append(ended, text)
-		case o.ExpiresAt != 0 && current[i].ExpiresAt == 0:
-			lasting = append(lasting, text)
-		case newPlan && current[i] == o:
+		} else if newPlan {
 			kept = append(kept, text)
 		}
 	}
 	if ended != nil {
-		c.warn(id, "these overrides have ended: %s", strings.Join(ended, ", "))
-	}
-	if lasting != nil {
-		c.warn(id, "these temporary overrides are replaced by permanent ones: %s", strings.Join(lasting, ", "))
+		c.warn(id, "these earlier overrides have ended, and will not return: %s", strings.Join(ended, ", "))
 	}
 	if kept != nil {
 		c.warn(id, "these overrides do not follow the plan, and still replace its limits: %s", strings.Join(kept, ", "))

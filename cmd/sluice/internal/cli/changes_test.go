@@ -118,7 +118,7 @@ var changeCases = map[string][]changeCase{
 		{line: "owner set ORG acme --name Other", named: "ORG/acme.Name=Other"},
 		{
 			line: "owner set ORG acme --plan max", named: "ORG/acme.Plan=max",
-			others: told{"ORG/acme.Limit:api_key": "these overrides have ended: api_key=2000", "ORG/acme.Until:api_key": "api_key=2000 until LATER"},
+			others: told{"ORG/acme.Limit:api_key": "have ended, and will not return: api_key=2000", "ORG/acme.Until:api_key": "api_key=2000 until LATER"},
 			says:   []string{"still replace its limits: month=500", "the refill of credits " + staleRefills, "the refill of included " + staleRefills},
 		},
 		{line: "owner set ORG acme --disable", named: "ORG/acme.Disabled=true"},
@@ -129,17 +129,24 @@ var changeCases = map[string][]changeCase{
 		{line: "owner set ORG acme --time-zone Asia/Kolkata", named: "ORG/acme.Zone INCLUDED.Zone", others: told{"INCLUDED.NextRefill": "the next refill of included now comes at"}},
 		{line: "owner set ORG acme --metadata a=9", named: "ORG/acme.Metadata:a=9"},
 		{line: "owner set ORG acme --override month=300", named: "ORG/acme.Limit:month=300", others: told{
-			"ORG/acme.Until:month":   "replaced by permanent ones: month=500 until LATER",
-			"ORG/acme.Limit:api_key": "have ended: api_key=2000", "ORG/acme.Until:api_key": "api_key=2000 until LATER",
+			"ORG/acme.Until:month":   "will not return: month=500 until LATER",
+			"ORG/acme.Limit:api_key": "api_key=2000", "ORG/acme.Until:api_key": "api_key=2000 until LATER",
 		}},
-		{line: "owner set ORG acme --override month=500 --override api_key=2000 --until SOON", named: "ORG/acme.Until:month ORG/acme.Until:api_key"},
+		{
+			line: "owner set ORG acme --override month=500 --override api_key=2000 --until SOON", named: "ORG/acme.Until:month ORG/acme.Until:api_key",
+			says: []string{"will not return: month=500 until LATER"},
+		},
+		{
+			first: "owner set ORG acme --override month=5000", line: "owner set ORG acme --override month=5010 --until SOON",
+			named: "ORG/acme.Limit:month=5010 ORG/acme.Until:month", says: []string{"will not return: month=5000"},
+		},
 		{line: "owner set ORG acme --clear name", named: "ORG/acme.Name="},
 		{line: "owner set ORG acme --clear plan", named: "ORG/acme.Plan=", says: []string{"still replace its limits: month=500", staleRefills}},
 		{line: "owner set ORG acme --clear time-zone", named: "ORG/acme.Zone= INCLUDED.Zone=", others: told{"INCLUDED.NextRefill": "the next refill of included"}},
 		{line: "owner set ORG acme --clear metadata", named: "ORG/acme.Metadata:a= ORG/acme.Metadata:b="},
 		{
 			line: "owner set ORG acme --clear overrides", named: "ORG/acme.Limit:month ORG/acme.Until:month ORG/acme.Limit:api_key ORG/acme.Until:api_key",
-			says: []string{"have ended: month=500"},
+			says: []string{"will not return: month=500"},
 		},
 		{
 			line: "owner delete ORG acme", named: "-ORG/acme", says: []string{unsettled},
@@ -161,10 +168,10 @@ var changeCases = map[string][]changeCase{
 			says: []string{"no longer apply: acme", "users who have left stop working: BACKEND, PARENT, CHILD"},
 		},
 		{line: "org set-overrides ORG month=300", named: "ORG.Limit:month=300", others: told{
-			"ORG.Until:month": "replaced by permanent ones: month=700", "ORG.Limit:day": "have ended: day=70", "ORG.Until:day": "day=70 until LATER",
+			"ORG.Until:month": "will not return: month=700", "ORG.Limit:day": "day=70", "ORG.Until:day": "day=70 until LATER",
 		}},
-		{line: "org set-overrides ORG month=700 day=70 --until SOON", named: "ORG.Until:month ORG.Until:day"},
-		{line: "org set-overrides ORG --none", named: "ORG.Limit:month ORG.Until:month ORG.Limit:day ORG.Until:day", says: []string{"have ended: month=700"}},
+		{line: "org set-overrides ORG month=700 day=70 --until SOON", named: "ORG.Until:month ORG.Until:day", says: []string{"will not return: month=700 until LATER"}},
+		{line: "org set-overrides ORG --none", named: "ORG.Limit:month ORG.Until:month ORG.Limit:day ORG.Until:day", says: []string{"will not return: month=700"}},
 		{line: "org transfer ORG BOB", named: "ORG/BOB.Role=owner", others: told{"ORG/ADA.Role": "the previous owners are now admins: ADA"}},
 		{first: "org set-seller ORG --off", line: "org delete ORG", named: "ORG.DeletedAt -ORG/ADA -ORG/BOB", says: []string{unsettled, "stop working with it: 4"}},
 	},
