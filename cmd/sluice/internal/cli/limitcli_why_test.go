@@ -89,4 +89,15 @@ routes = [{ name = "chat", path = "/chat", upstream = %q, rules = [{ methods = [
 		}
 		nodetest.Exchange(t, "GET", nodetest.PublicURL(m)+"/chat", key, nil, nil, 200)
 	}
+
+	// A subject names its organization like every other argument.
+	run("org create initech")
+	run("key create k --organization initech --owner cus_2")
+	for _, command := range []string{"limits explain", "limits reset"} {
+		for _, organization := range []string{"default", "initech"} {
+			if said := run(command + " owner:" + organization + ":cus_2"); !strings.HasPrefix(said, "owner cus_2 of org_") {
+				t.Errorf("%s in %s: got %s, want the owner", command, organization, said)
+			}
+		}
+	}
 }

@@ -46,6 +46,16 @@ func (t *limitsTarget) query(env shell.Env, policy, route string) (adminapi.Limi
 	return adminapi.LimitsQuery{Subject: subject, Policy: policy, Route: route}, nil
 }
 
+// operatorsQuery is query with the id in place of an organization's name, in a subject such as owner:ORGANIZATION:OWNER.
+func (t *limitsTarget) operatorsQuery(ctx context.Context, env shell.Env, flags *adminclient.Flags, policy, route string) (adminapi.LimitsQuery, error) {
+	query, err := t.query(env, policy, route)
+	if parts := strings.SplitN(query.Subject, ":", 3); len(parts) == 3 && (parts[0] == "owner" || parts[0] == "check") {
+		err = flags.ResolveOrganization(ctx, env, &parts[1])
+		query.Subject = strings.Join(parts, ":")
+	}
+	return query, err
+}
+
 type limitsExplainCommand struct {
 	limitsTarget
 	Policy string `placeholder:"NAME" help:"Only this policy."`
@@ -55,7 +65,7 @@ type limitsExplainCommand struct {
 
 // Run prints the explanation.
 func (c *limitsExplainCommand) Run(ctx context.Context, env shell.Env) error {
-	query, err := c.query(env, c.Policy, c.Route)
+	query, err := c.operatorsQuery(ctx, env, &c.Flags, c.Policy, c.Route)
 	if err != nil {
 		return err
 	}
@@ -72,7 +82,7 @@ type limitsResetCommand struct {
 
 // Run resets the limits and lists them.
 func (c *limitsResetCommand) Run(ctx context.Context, env shell.Env) error {
-	query, err := c.query(env, c.Policy, c.Route)
+	query, err := c.operatorsQuery(ctx, env, &c.Flags, c.Policy, c.Route)
 	if err != nil {
 		return err
 	}
