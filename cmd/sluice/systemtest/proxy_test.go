@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -112,7 +113,7 @@ func startProxyWith(t *testing.T, c *cluster, example string, command func(dir, 
 		if res.status == 200 {
 			served[res.header.Get("X-Served-By")] = true
 		}
-		if len(served) < len(c.urls) {
+		if len(served) < len(slices.Compact(slices.Clone(c.urls))) {
 			return fmt.Errorf("served by %v so far; the last answer was %v", served, res)
 		}
 		return nil
