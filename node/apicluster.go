@@ -75,6 +75,13 @@ func (a *apiCluster) CatchUp(ctx context.Context) error {
 	return a.replica.Freshness().CatchUp(ctx)
 }
 
+// CatchUpQuietly implements cluster.QuietReader.
+func (a *apiCluster) CatchUpQuietly(ctx context.Context) error {
+	ctx, cancel := a.bound(ctx)
+	defer cancel()
+	return a.replica.Freshness().CatchUpQuietly(ctx)
+}
+
 // Fresh implements authapi.Cluster.
 func (a *apiCluster) Fresh() bool { return a.replica.Freshness().Fresh() }
 

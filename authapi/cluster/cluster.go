@@ -16,7 +16,6 @@ import (
 	"sync/atomic"
 
 	"sluice/authapi/internal/queue"
-	"sluice/limiter/quota"
 )
 
 // Client changes the replicated state and waits for this node to catch up with it. It is safe for concurrent use.
@@ -30,12 +29,12 @@ type Client struct {
 	mu      sync.Mutex
 	waiting map[string]int // the calls of CatchUpFor, by client
 
-	abandoned chan *quota.HoldChange // the settlements that release the holds of failed calls
+	abandoned chan *abandonedHold
 }
 
 // New returns a client of c.
 func New(c Cluster, log *slog.Logger) *Client {
-	return &Client{cluster: c, log: log, waiting: map[string]int{}, abandoned: make(chan *quota.HoldChange, maxAbandoned)}
+	return &Client{cluster: c, log: log, waiting: map[string]int{}, abandoned: make(chan *abandonedHold, maxAbandoned)}
 }
 
 // Fresh reports whether this node's state is recent enough to accept credentials by it.

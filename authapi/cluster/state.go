@@ -111,6 +111,12 @@ type OwnerRecords interface {
 	Owners(organizationID, after string, limit, most int, match func(*state.Owner) bool) (found []state.Owner, next string, err error)
 }
 
+// AnswerIndex is an optional part of a State. Without it, only the log can tell whether an Idempotency-Key is taken.
+type AnswerIndex interface {
+	// Answer finds the record of a request with an Idempotency-Key by its scope.
+	Answer(scope []byte) (*state.Idempotency, error)
+}
+
 // OwnerOf returns the record of an owner, or nil if there is none. id may be "".
 func OwnerOf(s State, organizationID, id string) (*state.Owner, error) {
 	records, ok := s.(OwnerRecords)

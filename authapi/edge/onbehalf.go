@@ -14,6 +14,7 @@ import (
 	"sluice/authapi/policy/route"
 	"sluice/authapi/requestlog"
 	"sluice/authapi/web"
+	"sluice/raftfsm/state"
 )
 
 // Check describes a request that a service has received from its own client.
@@ -40,6 +41,7 @@ type Check struct {
 	Hold    int64
 	HoldFor time.Duration
 	HoldID  string
+	Claim   *state.Idempotency // stored with the hold; nil for none
 
 	notSought bool             // the limit for unknown credentials has kept LookUpAgain from catching up
 	wait      *waiting.Request // nil unless an attempt has failed for something that may come back
@@ -105,7 +107,7 @@ func (c *Call) OnBehalf(q *Check) (policy.Standing, error) {
 	defer other.release()
 	q.record(other)
 	err := q.run(other, c.Credential)
-	// The call has claimed its Idempotency-Key only if it knew the credential. Without the claim, a retry would open a second hold.
+	// The call claims its Idempotency-Key only if it knew the credential at first. Without the claim, a retry would open a second hold.
 	unclaimed := q.Hold > 0 && q.Credential == nil
 	if waiting.Helps(err) && !q.DryRun && !unclaimed {
 		err = c.awaitFor(q, err)

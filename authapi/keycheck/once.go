@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"sluice/authapi/edge"
+	"sluice/raftfsm/state"
 )
 
 // errNoneValid makes the store of answers forget a call.
@@ -23,10 +24,16 @@ func (s *Service) answerOnce(c *edge.Call, x *exchange, answer answerFunc) error
 		return err
 	}
 	var err error
-	if s.mayHold(c, x) {
-		err = s.Idempotency.Do(c, s.Cluster, x.Body, run)
-	} else {
+	switch {
+	case !s.mayHold(c, x):
 		err = run()
+	case len(x.checks) > 1: // each hold is a command of its own
+		err = s.Idempotency.Do(c, s.Cluster, x.Body, run)
+	default: // a customer who is over a limit must not cause writes
+		err = s.Idempotency.DoInCommand(c, s.Cluster, x.Body, func(claim *state.Idempotency) error {
+			x.checks[0].Claim = claim
+			return run()
+		})
 	}
 	if errors.Is(err, errNoneValid) {
 		c.Refund()

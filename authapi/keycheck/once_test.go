@@ -1,11 +1,16 @@
 package keycheck_test
 
 import (
+	"fmt"
+	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/cluster"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
@@ -74,4 +79,163 @@ func TestKeyVerify_HoldsWhenNoAnswerCanBeStored(t *testing.T) {
 	if held := e.Statement(name).Held; held != 200 {
 		t.Errorf("%d are held, want 200", held)
 	}
+}
+
+// holdShop has a customer with 1,000 credits, and a rate of four requests.
+type holdShop struct {
+	*apitest.API
+	service, key string
+	balance      quota.BalanceName
+}
+
+func openHoldShop(t *testing.T) *holdShop {
+	s := &holdShop{balance: quota.BalanceName{Organization: "org_1", Policy: "credits", By: quota.ByOwner, Subject: "acme"}}
+	s.API = apitest.StartAccounts(t, func(c *authapi.Config) {
+		apitest.UseLog(t, c)
+		c.Limit.Policies = []authapi.Policy{apitest.Balance("credits", authapi.ByOwner), apitest.PolicyBy("rate", apitest.Window(4, 3600), authapi.ByOwner)}
+	})
+	s.service, s.key = s.PutKey(nil, "*"), s.PutKey(func(k *state.APIKey) { k.Owner = "acme" }, "events:read")
+	s.Grant(s.balance, 1000)
+	return s
+}
+
+// hold wants an answer with a code. once is the Idempotency-Key, or "".
+func (s *holdShop) hold(once string, units int, code string) apitest.Answer {
+	s.T.Helper()
+	var header []string
+	if once != "" {
+		header = []string{"Idempotency-Key", once}
+	}
+	a := s.Send("POST", "/api/v1/keys/verify", s.service, object{"credential": s.key, "hold": units}, header...)
+	if !strings.Contains(a.Body, `"code":"`+code) {
+		s.T.Fatalf("got %s, want %s", a.Body, code)
+	}
+	return a
+}
+
+func TestKeyVerify_ARefusedHoldWritesNothingForItsKey(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		held  []int
+		units int
+		code  string
+	}{
+		"too few credits":  {nil, 1001, "insufficient_balance"},
+		"credits are held": {[]int{1000}, 1, "balance_held"},
+		"over the rate":    {[]int{1, 1, 1, 1}, 1, "rate_limit_exceeded"},
+	} {
+		for _, level := range []uint64{state.Level12, state.Level13} {
+			t.Run(fmt.Sprint(name, " at level ", level), func(t *testing.T) {
+				t.Parallel()
+				s := openHoldShop(t)
+				s.Cluster.SetLevel(level)
+				for i, units := range tt.held {
+					s.hold(fmt.Sprint("earlier-", i), units, "valid")
+				}
+				var writes atomic.Int64
+				s.Cluster.SetOnPropose(func(cmd state.Command) (bool, error) {
+					if slices.Contains([]uint16{state.TypeChangeHold, state.TypeClaimRequest, state.TypeEndClaim}, cmd.CommandType()) {
+						writes.Add(1)
+					}
+					return false, nil
+				})
+				s.hold("", tt.units, tt.code)
+				want := writes.Swap(0)
+				if level < state.Level13 {
+					want += 2
+				}
+				s.hold("refused", tt.units, tt.code)
+				if got := writes.Load(); got != want {
+					t.Errorf("got %d writes, want %d", got, want)
+				}
+			})
+		}
+	}
+}
+
+// failHold lets a call's hold fail with err before it reaches the log. It returns a step that applies the command after all.
+func (s *holdShop) failHold(once string, units int, err error) (applyLate func()) {
+	proposed := make(chan state.Command, 1)
+	s.Cluster.SetOnPropose(func(cmd state.Command) (bool, error) {
+		if cmd.CommandType() != state.TypeChangeHold {
+			return false, nil
+		}
+		proposed <- cmd
+		s.Cluster.SetUnavailable(cluster.ErrNoLeader)
+		return false, err
+	})
+	s.hold(once, units, "cluster_unavailable")
+	s.Cluster.SetOnPropose(nil)
+	if len(proposed) == 0 {
+		s.T.Fatal("the call has proposed no hold")
+	}
+	return func() {
+		if _, err := s.Cluster.Propose(s.T.Context(), [16]byte{1}, <-proposed); err != nil {
+			s.T.Error(err)
+		}
+	}
+}
+
+// The same call reaches the log through another node, after this node has looked for its key.
+func TestKeyVerify_OfTwoRunningCallsOneHolds(t *testing.T) {
+	t.Parallel()
+	s := openHoldShop(t)
+	otherNode := s.failHold("a", 300, state.ErrUnavailable)
+	s.Cluster.SetUnavailable(nil)
+	s.Cluster.BeforeNext(state.TypeChangeHold, otherNode)
+	s.hold("a", 300, "idempotency_key_in_use")
+	if held, next := s.Statement(s.balance).Held, s.hold("b", 1, "valid").Body; held != 300 || !strings.Contains(next, `"limit":4,"remaining":3`) {
+		t.Errorf("%d are held, and the next call got %s; want 300, and a rate that only the next call has spent", held, next)
+	}
+}
+
+func TestKeyVerify_AnUnconfirmedHoldFreesItsKey(t *testing.T) {
+	t.Parallel()
+	s := openHoldShop(t)
+	applyLate := s.failHold("a", 1000, state.ErrUnknown)
+	var applied atomic.Bool
+	s.Cluster.BeforeNext(state.TypeChangeHold, func() { // just before the release
+		applyLate()
+		applied.Store(true)
+	})
+	s.Cluster.SetUnavailable(nil)
+	apitest.Eventually(t, "the release of the hold and of its key", func() bool {
+		if !applied.Load() {
+			return false
+		}
+		answers, _ := s.Cluster.Answers(nil, 1)
+		return s.Statement(s.balance).Held == 0 && len(answers) == 0
+	})
+	s.hold("a", 1000, "valid")
+}
+
+// The node repeats a command whose outcome it has not learned. That must not look like a second call.
+func TestKeyVerify_ARepeatedCommandKeepsItsClaim(t *testing.T) {
+	t.Parallel()
+	s := openHoldShop(t)
+	s.Cluster.SetOnPropose(func(cmd state.Command) (bool, error) {
+		if cmd.CommandType() == state.TypeChangeHold {
+			return true, state.ErrUnknown
+		}
+		return false, nil
+	})
+	if first, again := s.hold("a", 300, "valid").Body, s.hold("a", 300, "valid").Body; strings.TrimSpace(again) != first {
+		t.Errorf("the retry got %s, want %s", again, first)
+	}
+	if held := s.Statement(s.balance).Held; held != 300 {
+		t.Errorf("%d are held, want 300", held)
+	}
+}
+
+// This node refuses a call whose first attempt is in the log, but has not been applied here.
+func TestKeyVerify_ARefusalWaitsForTheFirstCall(t *testing.T) {
+	t.Parallel()
+	s := openHoldShop(t)
+	otherNode := s.failHold("a", 300, state.ErrUnavailable)
+	s.Cluster.SetUnavailable(nil)
+	for range 4 {
+		s.hold("", 1, "valid")
+	}
+	s.Cluster.OnCatchUp = sync.OnceFunc(otherNode)
+	s.hold("a", 300, "idempotency_key_in_use")
 }

@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
+	"sluice/authapi/organization"
 	"sluice/authapi/policy"
 	"sluice/authapi/usage/meter"
 	"sluice/authapi/web"
@@ -38,7 +39,20 @@ func (m *mistakes) ttl(raw json.RawMessage) int64 {
 	return 1000 * m.number("ttl_seconds", raw, 1, quota.MaxTTL/1000)
 }
 
-func (s *Service) handleHold(ctx context.Context, c *edge.Call, b *quota.Balance) error {
+func (s *Service) handleHold(c *edge.Call) error {
+	b, err := s.allow(c, organization.OpSpendBalances)
+	if err != nil {
+		return err
+	}
+	body, err := c.Body()
+	if err != nil {
+		return err
+	}
+	return s.Idempotency.DoInCommand(c, s.Cluster, body, func(claim *state.Idempotency) error { return s.answerHold(c, b, claim) })
+}
+
+// answerHold opens the hold that a request describes. claim may be nil.
+func (s *Service) answerHold(c *edge.Call, b *quota.Balance, claim *state.Idempotency) error {
 	var in struct {
 		Amount   json.RawMessage `json:"amount"`
 		TTL      json.RawMessage `json:"ttl_seconds"`
@@ -61,12 +75,14 @@ func (s *Service) handleHold(ctx context.Context, c *edge.Call, b *quota.Balance
 	if err := m.err(); err != nil {
 		return err
 	}
-	h, err := s.hold(ctx, b.Name, amount, ttl, expiryCost)
+	ctx, cancel := c.Context()
+	defer cancel()
+	h, err := s.hold(ctx, b.Name, amount, ttl, expiryCost, claim)
 	return answer(c, h, true, err)
 }
 
 // hold reserves an amount of a balance for ttl milliseconds. If nobody settles the hold in that time, it costs expiryCost.
-func (s *Service) hold(ctx context.Context, name quota.BalanceName, amount, ttl, expiryCost int64) (Hold, error) {
+func (s *Service) hold(ctx context.Context, name quota.BalanceName, amount, ttl, expiryCost int64, claim *state.Idempotency) (Hold, error) {
 	l := policy.LimiterOf(s.Limits)
 	if l == nil {
 		return Hold{}, state.ErrUnavailable
@@ -83,7 +99,7 @@ func (s *Service) hold(ctx context.Context, name quota.BalanceName, amount, ttl,
 	open := func(h *quota.Hold) (bool, error) {
 		h.ExpiryCost = expiryCost
 		change.Open = h
-		result, failure = s.Cluster.OpenHold(ctx, change)
+		result, failure = s.Cluster.OpenHold(ctx, change, claim)
 		return result.Outcome != string(quota.Short), failure
 	}
 	charges := []limiter.Charge{policy.BalanceCharge(name, of.Customer, amount)}

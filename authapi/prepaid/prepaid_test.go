@@ -171,3 +171,19 @@ func TestBalance_RefillsAndExpiresWithTheClock(t *testing.T) {
 	s.Want(s.VerifyBearer(key), 200, "")
 	s.wantFigures(b, object{"granted": 19, "spent": 2, "expired": 11, "remaining": 6})
 }
+
+func TestHolds_ARefusalClaimsNoKey(t *testing.T) {
+	t.Parallel()
+	s := openShop(t, policy.ByOwner)
+	b, _ := s.funded("owner", "acme")
+	first := s.call("POST", b+"/holds", object{"amount": 100}, 201, "Idempotency-Key", "all")
+	s.Cluster.SetOnPropose(func(cmd state.Command) (bool, error) {
+		if kind := cmd.CommandType(); kind == state.TypeClaimRequest || kind == state.TypeEndClaim {
+			t.Errorf("got the command %T, want none for a key", cmd)
+		}
+		return false, nil
+	})
+	s.call("POST", b+"/holds", object{"amount": 1}, 429, "Idempotency-Key", "more")
+	apitest.WantFields(t, s.call("POST", b+"/holds", object{"amount": 100}, 201, "Idempotency-Key", "all"), object{"id": first["id"]})
+	s.wantFigures(b, object{"held": 100})
+}

@@ -15,7 +15,7 @@ import (
 // Routes returns the endpoints of this package.
 func (s *Service) Routes() []edge.Route {
 	const all, one = "/api/v1/balances", "/api/v1/balances/{id}"
-	const read, manage, spend = organization.OpReadBalances, organization.OpManageBalances, organization.OpSpendBalances
+	const read, manage = organization.OpReadBalances, organization.OpManageBalances
 	routes := []edge.Route{
 		{Method: "POST", Pattern: all, Handle: s.handleCreate, Creates: true},
 		{Method: "GET", Pattern: all, Handle: s.handleList, Query: ListQuery},
@@ -27,7 +27,7 @@ func (s *Service) Routes() []edge.Route {
 		{Method: "DELETE", Pattern: one + "/grants/{grant_id}", Handle: s.onBalance(manage, s.handleRevoke)},
 		{Method: "POST", Pattern: one + "/clear", Handle: s.onBalance(manage, s.handleClear)},
 		// A service makes these calls for each request of its customers.
-		{Method: "POST", Pattern: one + "/holds", Handle: s.onBalance(spend, s.handleHold), Layer: edge.LayerService},
+		{Method: "POST", Pattern: one + "/holds", Handle: s.handleHold, Layer: edge.LayerService},
 		{Method: "POST", Pattern: "/api/v1/holds/{id}/settle", Handle: s.handleSettle, Layer: edge.LayerService},
 		{Method: "POST", Pattern: "/api/v1/holds/{id}/renew", Handle: s.handleRenew, Layer: edge.LayerService},
 		// The customers themselves may make this call.
@@ -45,9 +45,7 @@ func (s *Service) Routes() []edge.Route {
 // onBalance returns a handler that calls handle if the caller may do op with the balance in the path.
 func (s *Service) onBalance(op organization.Operation, handle func(context.Context, *edge.Call, *quota.Balance) error) edge.Handler {
 	return func(c *edge.Call) error {
-		if op != organization.OpSpendBalances {
-			s.Cluster.CatchUpToRead()
-		}
+		s.Cluster.CatchUpToRead()
 		b, err := s.allow(c, op)
 		if err != nil {
 			return err

@@ -33,13 +33,19 @@ type Freshness struct {
 	asOf    atomic.Pointer[time.Time]
 	lastErr atomic.Pointer[error] // of the latest attempt; nil after a success
 
-	mu      sync.Mutex
-	running bool
-	next    *flight // the probe that callers join: it has not begun
-	wg      sync.WaitGroup
-	closed  bool
-	ctx     context.Context
-	cancel  context.CancelFunc
+	mu            sync.Mutex
+	prompt, quiet lane
+	wg            sync.WaitGroup
+	closed        bool
+	ctx           context.Context
+	cancel        context.CancelFunc
+}
+
+// lane runs one kind of probe, one at a time.
+type lane struct {
+	maxDelay time.Duration // see Replica.serveBarrier
+	running  bool
+	next     *flight // the probe that callers join: it has not begun
 }
 
 // flight is one probe for the callers that came before it began.
@@ -50,7 +56,7 @@ type flight struct {
 
 func newFreshness(confirm func(context.Context, time.Duration) (uint64, error), await func(context.Context, uint64) error, max time.Duration) *Freshness {
 	ctx, cancel := context.WithCancel(context.Background())
-	return &Freshness{confirm: confirm, wait: await, max: max, ctx: ctx, cancel: cancel}
+	return &Freshness{confirm: confirm, wait: await, max: max, quiet: lane{maxDelay: maxProbeDelay}, ctx: ctx, cancel: cancel}
 }
 
 // Age returns how old the state may be. ok is false before the first proof. It takes the greater of the monotonic and the wall
@@ -92,19 +98,25 @@ func (f *Freshness) note(t0 time.Time) {
 
 // CatchUp returns once everything that was acknowledged anywhere before the call is applied here. A caller joins the
 // next probe, never one that has begun: its t0 would be before the call.
-func (f *Freshness) CatchUp(ctx context.Context) error {
+func (f *Freshness) CatchUp(ctx context.Context) error { return f.join(ctx, &f.prompt) }
+
+// CatchUpQuietly is CatchUp that waits for the leader's next heartbeats, and so writes no barrier unless those are late.
+func (f *Freshness) CatchUpQuietly(ctx context.Context) error { return f.join(ctx, &f.quiet) }
+
+// join waits for a lane's next probe.
+func (f *Freshness) join(ctx context.Context, l *lane) error {
 	f.mu.Lock()
 	if f.closed {
 		f.mu.Unlock()
 		return fmt.Errorf("%w: stopping", state.ErrUnavailable)
 	}
-	if f.next == nil {
-		f.next = &flight{done: make(chan struct{})}
+	if l.next == nil {
+		l.next = &flight{done: make(chan struct{})}
 	}
-	mine := f.next
-	if !f.running {
-		f.running = true
-		f.wg.Go(f.fly)
+	mine := l.next
+	if !l.running {
+		l.running = true
+		f.wg.Go(func() { f.fly(l) })
 	}
 	f.mu.Unlock()
 	select {
@@ -116,18 +128,18 @@ func (f *Freshness) CatchUp(ctx context.Context) error {
 }
 
 // fly runs probes, one at a time, while callers wait.
-func (f *Freshness) fly() {
+func (f *Freshness) fly(l *lane) {
 	for {
 		f.mu.Lock()
-		now := f.next
-		f.next = nil
+		now := l.next
+		l.next = nil
 		if now == nil {
-			f.running = false
+			l.running = false
 			f.mu.Unlock()
 			return
 		}
 		f.mu.Unlock()
-		now.err = f.probe(f.ctx, 0)
+		now.err = f.probe(f.ctx, l.maxDelay)
 		close(now.done)
 	}
 }

@@ -246,6 +246,11 @@ func (v *View) GossipKeyring() (*state.GossipKeyring, error) {
 	return one[state.GossipKeyring](v, AtGossipKeyring)
 }
 
+// Answer finds the record of a request with an Idempotency-Key by its scope.
+func (v *View) Answer(scope []byte) (*state.Idempotency, error) {
+	return one[state.Idempotency](v, Idempotency.Key(string(scope)))
+}
+
 // Answers lists the records of requests with an Idempotency-Key, by scope, after a scope (nil for the first), at most limit.
 func (v *View) Answers(after []byte, limit int) (answers []state.Idempotency, err error) {
 	prefix := Idempotency.Prefix()

@@ -80,13 +80,20 @@ func changeHold(b *batch.Batch, c state.ChangeHold) (result state.Result) {
 	if org == nil {
 		return batch.Refuse(state.CodeNotFound)
 	}
+	if result, taken := batch.Replayed(b, c.Claim); taken {
+		return result
+	}
 	withQuotas(b, func(rules *quota.Rules) {
 		outcome, expiresAt := rules.ChangeHold(change, balanceRoom(b, org, false))
 		result = resultOf(outcome)
 		result.ExpiresAt = expiresAt
 	})
-	if len(c.Usage) > 0 && result.Refused == "" && result.Outcome == string(quota.Done) {
+	done := result.Refused == "" && result.Outcome == string(quota.Done)
+	if done && len(c.Usage) > 0 {
 		usage.AddRows(b, c.Usage, c.MaxRows)
+	}
+	if done && c.Claim != nil {
+		storeClaim(b, *c.Claim)
 	}
 	return result
 }

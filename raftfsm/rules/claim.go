@@ -20,13 +20,21 @@ func claimRequest(b *batch.Batch, c state.ClaimRequest) state.Result {
 	if result, taken := batch.Replayed(b, &c.Claim); taken {
 		return result
 	}
-	if !storage.MayClaim(b, c.Claim.OrganizationID) {
+	if !storeClaim(b, c.Claim) {
 		return batch.Refuse(state.CodeStorageLimit)
 	}
-	storage.SpendOnClaim(b, c.Claim.OrganizationID, claimBytes)
-	c.Claim.OrganizationID = ""
-	batch.RememberAnswer(b, &c.Claim)
 	return state.Result{}
+}
+
+// storeClaim stores the claim of a free key. It reports whether the budget for claims has allowed that.
+func storeClaim(b *batch.Batch, claim state.Idempotency) bool {
+	if !storage.MayClaim(b, claim.OrganizationID) {
+		return false
+	}
+	storage.SpendOnClaim(b, claim.OrganizationID, claimBytes)
+	claim.OrganizationID = ""
+	batch.RememberAnswer(b, &claim)
+	return true
 }
 
 // endClaim stores the answer in place of its claim, or deletes the claim. A node that does not know whether it got the claim may delete it

@@ -19,6 +19,9 @@ type ChangeHold struct {
 	// MaxRows are like the Rows and MaxRows of [AddUsage].
 	Usage   []byte `cbor:"70,keyasint,omitempty" level:"6"`
 	MaxRows uint64 `cbor:"71,keyasint,omitempty" level:"6"`
+	// Claim is as in [ClaimRequest], but is stored only if the outcome is quota.Done. If its key is taken, nothing changes. If the
+	// budget for claims is used up, the hold opens without it.
+	Claim *Idempotency `cbor:"130,keyasint,omitempty" level:"13"`
 }
 
 // HoldUsageLevel is the level from which ChangeHold can have Usage.

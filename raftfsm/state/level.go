@@ -138,6 +138,7 @@ const (
 	// Level13 is the level of 0.13.0.
 	//   - An operator can disable an organization.
 	//   - A policy in the live settings, and a row of its prices, can have token_prices.
+	//   - The command that opens a hold can claim an Idempotency-Key.
 	Level13 = 13
 )
 

@@ -1,6 +1,7 @@
 package idempotency
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -55,25 +56,87 @@ func (s *Store) Do(c *edge.Call, log *cluster.Client, body []byte, handle func()
 	case err != nil:
 		return err
 	case res.Replay != nil:
-		return once.repeat(res)
+		return once.repeat(res.Replay)
 	}
 	if err := handle(); err != nil {
 		endClaim(log, claim)
 		return err
 	}
-	// The effect has happened, so the client gets its response even if that cannot be stored.
-	if response, err := once.Record(c.HTTP.Response.StatusCode(), json.RawMessage(c.HTTP.Response.Body())); err == nil {
-		endClaim(log, response)
-	}
+	once.storeResponse(log)
 	return nil
 }
 
+// DoInCommand is Do for an effect that is one command, which stores the claim if it succeeds. So a request without an effect writes
+// nothing for its key. handle gets the claim, or nil if the command must have none.
+func (s *Store) DoInCommand(c *edge.Call, log *cluster.Client, body []byte, handle func(claim *state.Idempotency) error) error {
+	index, ok := s.state.(cluster.AnswerIndex)
+	if !ok || len(c.Header.Values(header.IdempotencyKey)) == 0 || s.state.Level() < state.Level13 {
+		return s.Do(c, log, body, func() error { return handle(nil) })
+	}
+	once, err := s.begin(c, func() ([]byte, error) { return body, nil })
+	if err != nil {
+		return err
+	}
+	defer once.End()
+	claim, err := once.Record(0, nil)
+	if err != nil {
+		return err
+	}
+	var failure error
+	switch stored, err := index.Answer(claim.Scope); {
+	case err != nil:
+		return err
+	case stored == nil:
+		failure = handle(claim)
+	case stored.Status == 0:
+		failure = errIdempotencyInFlight
+	default:
+		return once.repeat(stored)
+	}
+	if failure == nil {
+		once.storeResponse(log)
+		return nil
+	}
+	return once.afterFailure(log, index, claim, failure)
+}
+
+// afterFailure returns failure, unless the request turns out to be a repetition. This node may not have known that, because another node
+// has only just served the first request.
+func (o *Once) afterFailure(log *cluster.Client, index cluster.AnswerIndex, claim *state.Idempotency, failure error) error {
+	if willBeRetried := errors.Is(failure, state.ErrUnavailable) || errors.Is(failure, state.ErrUnknown); !willBeRetried {
+		if err := log.CatchUpQuietly(); err != nil {
+			return err
+		}
+	}
+	switch stored, err := index.Answer(claim.Scope); {
+	case err != nil:
+		return err
+	case stored == nil:
+	case bytes.Equal(stored.SealedBody, claim.SealedBody):
+		endClaim(log, claim)
+	default:
+		return o.repeat(stored)
+	}
+	return failure
+}
+
+// storeResponse ends the claim with the response that the call has written. The effect has happened, so the client gets its response
+// even if that cannot be stored.
+func (o *Once) storeResponse(log *cluster.Client) {
+	written := &o.call.HTTP.Response
+	if response, err := o.Record(written.StatusCode(), json.RawMessage(written.Body())); err == nil {
+		endClaim(log, response)
+	}
+}
+
 // repeat responds to a request whose key was claimed before.
-func (o *Once) repeat(res state.Result) error {
+func (o *Once) repeat(stored *state.Idempotency) error {
 	switch {
-	case res.Replay.Status != 0:
-		return o.Respond(res, 0, nil)
-	case o.call.Now.Sub(time.UnixMilli(res.Replay.CreatedAt)) < abandonedAfter:
+	case !bytes.Equal(stored.Fingerprint, o.fingerprint):
+		return &state.Refusal{Code: state.CodeIdempotencyMismatch}
+	case stored.Status != 0:
+		return o.Respond(state.Result{Replay: stored}, 0, nil)
+	case o.call.Now.Sub(time.UnixMilli(stored.CreatedAt)) < abandonedAfter:
 		return errIdempotencyInFlight
 	}
 	return errAbandoned
