@@ -152,10 +152,12 @@ func (e *Editor) askSettings(ctx context.Context, req settingsRequest) (notes []
 		case reply.Err != nil:
 			notes = append(notes, notAsked(who, reply.Err))
 		case len(reply.Value.Problems) > 0:
-			detail := who + " cannot take these settings: " + strings.Join(reply.Value.Problems, "; ")
+			detail := who + " cannot take these settings"
 			if next, err := e.settings.settingsBase().WithSettings(req.Source, req.Text); err == nil && next.Level() > max(e.settings.fsm.Level(), 1) {
-				detail += fmt.Sprintf("; they require level %d, so upgrade every member first", next.Level())
+				// The cure comes first, because the status cuts a long message off.
+				detail += fmt.Sprintf("; they require level %d, so upgrade every member first. Its version says", next.Level())
 			}
+			detail += ": " + strings.Join(reply.Value.Problems, "; ")
 			return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", detail)
 		}
 	}
