@@ -113,6 +113,8 @@ func (d *dice) settings() string {
 		priced := "routes = ['" + d.pick(name+"priced", gateways...) + "']\ncost_default = 4000\n"
 		add(name+"price", "", "routes = ['"+d.pick(name+"routes", names...)+"']", "prices = [{ routes = ['r0'], cost = 7 }]",
 			priced+"cost_header = 'X-Cost'", priced+"cost_fields = ['usage.total_tokens']\ncost_per_event = 2",
+			priced+"token_prices = { input = 1000000, cached_input = 100000, output = "+d.pick(name+"output", "2000000", "5000000")+" }\n"+
+				"prices = [{ tags = ['small-*'], token_prices = { input = 500000, output = 700000 } }]",
 			priced+"cost_fields = ['usage.prompt_tokens', 'usage.completion_tokens']\ncost_per_million = [1000000, "+d.pick(name+"output", "2000000", "5000000")+
 				"]\nprices = [{ tags = ['small-*'], cost = "+d.pick(name+"small", "11", "13")+" }]")
 	}

@@ -375,10 +375,23 @@ func TestCompare_StreamsThatStateTheirInputElsewhere(t *testing.T) {
 	}
 	const messages = "|message.usage.input_tokens"
 	run(t, map[string]change{
-		"messages":  at("/v1/messages", "", "", "1,000 for those tokens in streamed Anthropic"),
+		"messages":  at("/v1/messages", "", "", "1,000 for those tokens in streamed Anthropic…token_prices would bill all formats alike"),
 		"responses": at("/v1/responses", messages, "", "the default of 4,000 for those tokens in streamed Responses"),
 		"a prefix":  at("/v1", "", "", "1,000 for those tokens in streamed Anthropic"),
 		"cured":     at("/v1/messages", messages, "", "2,000 for 1,000 input and 1,000 output tokens;"),
+		"in a row": {
+			before: app + child("/v1/messages", post),
+			after: app + child("/v1/messages", post+"tag_field = 'model|message.model'") + tokens + "cost_fields = ['usage.input_tokens" + messages + "']\n" +
+				"prices = [{ tags = ['a'], cost_fields = ['usage.input_tokens', 'usage.output_tokens'] }]",
+			want: []string{`the tag "a"…1,000 for those tokens in streamed Anthropic…token_prices would`},
+		},
+		"a price sheet": {
+			before: app + child("/v1", post),
+			after: app + child("/v1", post) + tokens + "token_prices = { input = 3000000, cached_input = 300000, output = 15000000 }\n" +
+				"prices = [{ tags = ['small'], token_prices = { input = 1000000, output = 1000000 } }]",
+			want:   []string{`the tag "small": 2,000 for 1,000 input…12,000 with 10,000 cached…any other tag: 18,000 for 1,000 input…21,000 with 10,000 cached`},
+			absent: "would bill",
+		},
 		"no format": {
 			before: app + child("/mcp", post), after: app + child("/mcp", post) + tokens + "cost_fields = ['result._meta.cost']",
 			want: []string{"1,000 for a response with 1,000 in result._meta.cost; the default of 4,000 for a response that states no cost"},

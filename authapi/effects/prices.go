@@ -117,9 +117,23 @@ func tagText(before, after []quote) string {
 		}
 	}
 	if text := usagesText(after, amounts, statesTokens, statesCached, statesIfAsked, streamWithout); text != "" {
-		return text
+		return text + formatsCure(after)
 	}
 	return usagesText(after, amounts, statesFields, statesNothing)
+}
+
+// formatsCure returns advice if the same tokens cost more in one format than in another, and otherwise "".
+func formatsCure(quotes []quote) string {
+	var amounts []int64
+	for _, q := range quotes {
+		if q.usage == statesTokens {
+			amounts = addNew(amounts, q.units)
+		}
+	}
+	if len(amounts) > 1 {
+		return "; token_prices would bill all formats alike"
+	}
+	return ""
 }
 
 func amountText(q *quote) string {

@@ -176,7 +176,7 @@ func billedTwiceNotes(fields []string, prices []int64) (notes []string) {
 			paid := priceOf(whole) + priceOf(whole[:strings.LastIndex(whole, ".")+1]+"total_tokens")
 			if own := prices[i]; own > 0 && own <= paid { // a higher price is a surcharge
 				notes = append(notes, fmt.Sprintf("%s includes %s, so a million of those tokens cost %d and not %d: "+
-					"in cost_per_million, write %d in place of %[4]d", whole, path, paid+own, own, own-paid))
+					"write token_prices in place of cost_fields and cost_per_million, or write %d in place of %[4]d in cost_per_million", whole, path, paid+own, own, own-paid))
 				break
 			}
 		}
@@ -214,10 +214,8 @@ func (p *Policy) unpricedNotes(table *price.Table, routes []route.Route) (notes 
 		if hasUpstream(&r) && prices.LacksPerEvent() {
 			lacksPerEvent = true
 		}
-		for _, note := range []string{p.usageNote(&r, prices), p.inputNote(&r, prices)} {
-			if note != "" {
-				notes = append(notes, note)
-			}
+		if note := p.usageNote(&r, prices); note != "" {
+			notes = append(notes, note)
 		}
 	}
 	if paysAdvance {
@@ -251,34 +249,6 @@ func (p *Policy) usageNote(r *route.Route, prices *price.List) string {
 		return ""
 	}
 	return fmt.Sprintf("chat streams at the route %s state no cost unless the client asks for their usage: %s", nameOf(r), cure)
-}
-
-// inputNote returns a warning if the route may serve streams that state their input tokens in a field without a price, or "".
-func (p *Policy) inputNote(r *route.Route, prices *price.List) string {
-	const plain, ofMessages, ofResponses = "usage.input_tokens", "message.usage.input_tokens", "response.usage.input_tokens"
-	path := strings.TrimSuffix(r.PathPrefix, "/")
-	var fields []string // one of them is enough, because the upstream may have only one format
-	switch {
-	case p.paidRule(r, http.MethodPost) < 0:
-		return ""
-	case strings.HasSuffix(path, "/messages"):
-		fields = []string{ofMessages}
-	case strings.HasSuffix(path, "/responses"):
-		fields = []string{ofResponses}
-	case r.Exact, strings.HasSuffix(path, "/completions"), strings.HasSuffix(path, "/embeddings"):
-		return ""
-	default:
-		path, fields = strings.TrimSuffix(path, "/v1")+"/v1/messages", []string{ofMessages, ofResponses}
-	}
-	missesInput := func(row *price.Price) bool {
-		charges := func(field string) bool { return price.Charges(row.Finder, field) }
-		return charges(plain) && !slices.ContainsFunc(fields, charges)
-	}
-	if !missesInput(prices.Untagged) && !slices.ContainsFunc(prices.Tagged, missesInput) {
-		return ""
-	}
-	return fmt.Sprintf("at the route %s, a stream from POST %s may pay nothing for its input, which it states in %s: "+
-		"in cost_fields, write %q in place of %q", nameOf(r), path, fields[0], plain+"|"+strings.Join(fields, "|"), plain)
 }
 
 // rulesOf returns a route's rules. A route without rules admits every method.
