@@ -53,7 +53,7 @@ cors.origins = ["https://a.example"]
 			t.Fatalf("%s: %v", test.name, err)
 		}
 		notes := strings.Join(base.LostFieldNotes(&live), "\n")
-		_, got, _ := strings.Cut(strings.TrimSuffix(notes, ". Copy what you need into these settings."), " sets: ")
+		_, got, _ := strings.Cut(strings.TrimSuffix(notes, ". Copy what you need into the live settings."), " sets: ")
 		if got != test.want {
 			t.Errorf("%s: got the notes %q, want them to name %q", test.name, notes, test.want)
 		}

@@ -85,7 +85,7 @@ func TestIssuers_ExamplesOfThePage(t *testing.T) {
 	text = strings.ReplaceAll(text, "/var/run/secrets/kubernetes.io/serviceaccount/token", write(t, "token\n"))
 	for _, block := range regexp.MustCompile("(?s)```toml\n(.*?)```").FindAllStringSubmatch(text, -1) {
 		if strings.Contains(block[1], `parent = "app"`) { // the reader's file has that route
-			block[1] += "[[routes]]\nname = 'app'\npath = '/'\nrules = [{ methods = ['*'] }]\n"
+			block[1] += "[[routes]]\nname = 'app'\npath = '/'\nupstream = 'http://127.0.0.1:1'\nrules = [{ methods = ['*'] }]\n"
 		}
 		cfg, problems, err := readConfig(write(t, block[1]), nil)
 		if err != nil || len(problems) > 0 {
