@@ -264,6 +264,9 @@ func (c *comparison) stillOf(s *sampled, p *pair, added []policy.Spending, spare
 	if spared {
 		list = append(list, change{Still, admission, "get{s} in"})
 	}
+	if paid := c.inheritedPayments(p); paid != "" {
+		list = append(list, change{Still, leftOut, fmt.Sprintf("%s, as at the route %q", paid, p.before.route.Name)})
+	}
 	plan := p.caller.traits[byPlan]
 	switch {
 	case added != nil && !slices.ContainsFunc(added, func(l policy.Spending) bool { return p.after.spends(l.Stored) != nil }):
@@ -278,6 +281,24 @@ func (c *comparison) stillOf(s *sampled, p *pair, added []policy.Spending, spare
 		}
 	}
 	return list
+}
+
+// inheritedPayments words the quotas and balances that a caller keeps at a new route below its previous one, or returns "".
+func (c *comparison) inheritedPayments(p *pair) string {
+	was, is := p.before, p.after
+	moved := p.staysIn() && was.route != nil && is.route != nil && was.route.Name != is.route.Name
+	if !moved || slices.ContainsFunc(c.before.set.Routes(), is.route.SamePlace) {
+		return ""
+	}
+	var parts []string
+	for i := range is.limits {
+		now := &is.limits[i]
+		old := was.spends(now.Stored)
+		if now.Sold && old != nil && old.Cost == now.Cost && slices.Equal(was.quotes[old.Stored], is.quotes[now.Stored]) {
+			parts = append(parts, c.spendingText(is, now, false))
+		}
+	}
+	return strings.Join(parts, ", and ")
 }
 
 // visitorBeside returns the cells of the visitor at the address of p's caller.

@@ -202,6 +202,10 @@ func TestCompare_MistakesShow(t *testing.T) {
 		"a parent's balance closes a health check": {
 			before: health, after: health + credits + "routes = ['app']", want: []string{"closes…/health…visitors…now get 402…cost = 0"},
 		},
+		"a child pays as its parent does": {
+			before: paid, after: paid + route("refund", "/api/refund", "parent = 'api'"),
+			want: []string{`still /api/refund, all methods: customers' keys and ordinary accounts pay 1 from "credits", as at the route "api"`},
+		},
 		"another upstream drops a guard": {
 			before: guarded, after: guarded + route("v1", "/api/v1", "upstream = 'http://other'\n"+anybody),
 			want: []string{"opens /api/v1/admin, all methods: …now get in (was: 403)…requests now go to http://other"},
