@@ -259,7 +259,7 @@ func (c *comparison) stillOf(s *sampled, p *pair, added []policy.Spending, spare
 		if p.caller.kind != otherService || s.visitorBeside(p).before.admitted() || !s.visitorBeside(p).after.admitted() {
 			return nil
 		}
-		return []change{{Still, admission, `get{s} 401; to pass such tokens on, write credentials = ["x-api-key"] in the route`}}
+		return []change{{Still, admission, `get{s} 401; to pass such tokens on, let the route read only keys, with credentials = ["x-api-key"]`}}
 	}
 	if spared {
 		list = append(list, change{Still, admission, "get{s} in"})

@@ -227,7 +227,7 @@ func TestCompare_MistakesShow(t *testing.T) {
 			want: []string{`opens…tokens of https://ci.example without the claims owner = "acme" now get in (was: 401)`},
 		},
 		"a place for keys goes": {
-			before: app, after: app + "credentials = ['authorization']", want: []string{"closes…keys sent in X-API-Key now get 401"},
+			before: app, after: app + "credentials = ['authorization']", want: []string{"closes…keys using X-API-Key now get 401"},
 		},
 		"the public metadata has the limit of documents": {
 			before: app + ci, after: app + ci + route("m", "/.well-known/oauth-protected-resource", "rules = [{ methods = ['GET'], anonymous = true }]"),

@@ -263,7 +263,7 @@ func (c *comparison) conditionOf(b *box, no [][traits]string) (cond condition) {
 		case byIssuerClaims, byClaims:
 			parts = append(parts, word+" the claims "+strings.Join(values, " or "))
 		case byPlace:
-			parts = append(parts, "sent in "+placesText(values))
+			parts = append(parts, "using "+placesText(values))
 		case byNetwork:
 			parts = append(parts, map[string]string{"with": "from ", "without": "from outside "}[word]+strings.Join(values, ", "))
 		}
