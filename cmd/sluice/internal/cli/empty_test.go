@@ -26,8 +26,8 @@ var changeNothing = []string{
 	"cluster add", "cluster contents", "cluster figures", "cluster keyring list", "cluster ready", "cluster status", "completion", "config",
 	"console", "debug", "dev", "export", "hash-worker", "help", "init", "invitation list", "key list", "key names", "key periods", "key show",
 	"key stats", "key usage", "key verify", "limits explain", "mail test", "member list", "node", "org list", "org show", "owner list", "owner show",
-	"probe", "requests", "secret convert", "secret new", "secret status", "session list", "settings diff", "settings history", "settings show",
-	"token check", "token revoked", "user list", "user show", "version", "webhook list", "why",
+	"probe", "requests", "secret convert", "secret new", "secret status", "session list", "settings diff", "settings effects", "settings history",
+	"settings show", "token check", "token revoked", "user list", "user show", "version", "webhook list", "why",
 }
 
 // otherNames are the hidden commands that share their code with another.
