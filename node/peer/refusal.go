@@ -127,7 +127,7 @@ const (
 // levelOf leaves out of the warnings what happens whenever a new node takes the address of an old one. The members then call the
 // old node, and abort the handshake. If the dialling side has another reason for that, it warns itself.
 func levelOf(reason, message string) slog.Level {
-	if reason == "node" || reason == "refused" && message == messageAccepted {
+	if reason == "node" || (reason == "refused" && message == messageAccepted) {
 		return slog.LevelInfo
 	}
 	return slog.LevelWarn

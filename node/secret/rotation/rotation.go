@@ -155,7 +155,7 @@ func (ks *Rotation) record(confirmed bool) {
 	ks.recording.Lock()
 	defer ks.recording.Unlock()
 	name := ks.sealer.Ring().InUse().Name()
-	if name == ks.recorded || ks.recorded == "" && !confirmed {
+	if name == ks.recorded || (ks.recorded == "" && !confirmed) {
 		return
 	}
 	ks.recorded = name

@@ -54,7 +54,7 @@ func ShowList[T any](ctx context.Context, f *Flags, env shell.Env, client *Clien
 
 // EachListed calls fn with up to limit elements of a list, and reports whether the list goes on.
 func EachListed[T any](ctx context.Context, client *Client, list Target, query url.Values, limit int, fn func(v *T) error) (more bool, err error) {
-	if limit < 1 || limit > MaxListed && limit != All {
+	if limit < 1 || (limit > MaxListed && limit != All) {
 		return false, shell.Usagef("--limit: want 1 to %d, not %d", MaxListed, limit)
 	}
 	for left := limit; left > 0; {

@@ -71,7 +71,7 @@ func (c keyClient) rewrite(ctx context.Context, id string, write func(keyClient,
 		}
 		err = write(c, present)
 		p, ok := errors.AsType[*web.AdminProblem](err)
-		if !ok || tag == "" || p.Status != http.StatusConflict && p.Status != http.StatusPreconditionFailed {
+		if !ok || tag == "" || (p.Status != http.StatusConflict && p.Status != http.StatusPreconditionFailed) {
 			return err
 		}
 		refused = tag
