@@ -94,7 +94,7 @@ export function supportSteps(walk) {
       await support.change('Add override', { Limit: '100', Expires: '2099-01-05T09:00' });
       await support.row('Quotas', '20 of 100').waitFor();
       await support.change('Set plan', { Plan: 'pro' });
-      assert.match(await support.acknowledge(), /these overrides have ended: yearly=100 /);
+      assert.match(await support.acknowledge(), /these earlier overrides have ended, and will not return: yearly=100 /);
       await support.row('Quotas', '20 of 5,000').waitFor(); // the plan has outgrown the override
       await support.change('Add override', { Limit: '6000' });
       await support.row('Quotas', '20 of 6,000').waitFor();
