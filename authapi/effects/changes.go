@@ -268,6 +268,11 @@ func (c *comparison) stillOf(s *sampled, p *pair, added []policy.Spending, spare
 		list = append(list, change{Still, leftOut, fmt.Sprintf("%s, as at the route %q", paid, p.before.route.Name)})
 	}
 	plan := p.caller.traits[byPlan]
+	for _, now := range p.after.limits {
+		if old := p.before.spends(now.Stored); c.isNewPlan(plan) && c.after.variesByPlan(now.Stored) && old != nil && old.Rule == now.Rule {
+			list = append(list, change{Still, leftOut, fmt.Sprintf("get{s} %s under %q, as without a plan (see its plan_limits)", limitText(&now), now.Policy)})
+		}
+	}
 	switch {
 	case added != nil && !slices.ContainsFunc(added, func(l policy.Spending) bool { return p.after.spends(l.Stored) != nil }):
 		list = append(list, change{Still, leftOut, c.uncountedText(p.after, added)})

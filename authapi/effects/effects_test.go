@@ -336,6 +336,7 @@ func TestCompare_Visitors(t *testing.T) {
 func TestCompare_CallersThatDoNotPay(t *testing.T) {
 	const plans = "plans.pro.limit = 100\n"
 	sold := app + credits
+	tiers := app + limit("'owner'", 1000, "month", "plan_limits.pro = 9000")
 	volume := app + limit("'owner'", 1000, "month", "plans = ['pro']")
 	run(t, map[string]change{
 		"test keys":  {before: sold, after: sold + "environments = ['live']", want: []string{"opens…test keys now pay NOTHING"}},
@@ -348,7 +349,13 @@ func TestCompare_CallersThatDoNotPay(t *testing.T) {
 			before: plans + volume, after: plans + volume + ci + "seller = 'org_1'\nclaims.owner = 'c'",
 			want: []string{`tokens of https://ci.example without the plan "pro" now get in…no quota`},
 		},
-		"a new quota": {before: plans + app, after: plans + volume, want: []string{`still…without an owner…NOT counted by "p"`}},
+		"a plan without a quota of its own": {
+			before: plans + tiers, after: "plans.team.limit = 100\n" + plans + tiers,
+			want: []string{`still…the new plan "team") get 1,000 a month for each owner under "p", as without a plan (see its plan_limits)`},
+		},
+		"a listed plan":  {before: plans + tiers, after: "plans.team.limit = 100\n" + plans + tiers + "plan_limits.team = 5", absent: "still"},
+		"a renamed plan": {before: plans + tiers, after: "plans.top = { limit = 100, original_name = 'pro' }\n" + strings.Replace(tiers, ".pro", ".top", 1)},
+		"a new quota":    {before: plans + app, after: plans + volume, want: []string{`still…without an owner…NOT counted by "p"`}},
 	})
 }
 

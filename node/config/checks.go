@@ -80,7 +80,6 @@ var checks = []check{
 	{"a price is not what it seems", inForce((*Config).priceFindings)},
 	{"a request pays a price that nobody wrote", inForce((*Config).unwrittenPriceFindings)},
 	{"a notice never comes", inForce((*Config).shadowNoticeFindings)},
-	{"a new plan gets the base quota", compared((*Config).newPlanFindings)},
 	{"OpenAI's clients cannot read a refusal", inForce((*Config).openAIErrorFindings)},
 	{"a timeout cuts slow responses", inForce((*Config).timeoutFindings)},
 	// A secret can leak even if the live settings do not use it.

@@ -3,7 +3,6 @@ package config
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -21,32 +20,6 @@ func (c *Config) shadowNoticeFindings() (found []Finding) {
 			found = append(found, finding.New(key+".notify_at",
 				fmt.Sprintf("%s (%s) has shadow = true, so its notify_at writes no event", key, p.Name),
 				"remove shadow. To allow overage, also raise the limit, and set notify_at to the percentage that is included"))
-		}
-	}
-	return found
-}
-
-// newPlanFindings names the plans that next adds, and that a policy's plan_limits does not list although it has listed other plans.
-func (c *Config) newPlanFindings(next *Config) (found []Finding) {
-	known := map[string]bool{}
-	for name, plan := range c.Plans {
-		known[cmp.Or(plan.OriginalName, name)] = true
-	}
-	for i, p := range next.Limits.Policies {
-		hadPlanLimits := slices.ContainsFunc(c.Limits.Policies, func(old PolicyConfig) bool {
-			return cmp.Or(old.OriginalName, old.Name) == cmp.Or(p.OriginalName, p.Name) && len(old.PlanLimits) > 0
-		})
-		if !hadPlanLimits || len(p.PlanLimits) == 0 {
-			continue
-		}
-		for _, name := range slices.Sorted(maps.Keys(next.Plans)) {
-			_, listed := p.PlanLimits[name]
-			counted := len(p.Plans) == 0 || slices.Contains(p.Plans, name)
-			if key := fmt.Sprintf("limits.policies[%d]", i); counted && !listed && !known[cmp.Or(next.Plans[name].OriginalName, name)] {
-				found = append(found, finding.New(key+".plan_limits",
-					fmt.Sprintf("%s (%s): the new plan %s is not in plan_limits, so it gets the policy's limit of %d", key, p.Name, name, p.Limit),
-					"add the plan to plan_limits"))
-			}
 		}
 	}
 	return found

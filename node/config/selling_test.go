@@ -81,7 +81,6 @@ func TestSelling_Findings(t *testing.T) {
 		prices = "token_prices = { input = 1, output = 5 }\n"
 		route  = "[[routes]]\nname = 'v1'\npath = '/v1'\nupstream = 'http://127.0.0.1:1'\nrules = [{ methods = ['POST'] }]\nerrors = 'openai'\n"
 		plan   = "[plans.pro]\nlimit = 10\n"
-		team   = "[plans.team]\nlimit = 10\n"
 		text   = policy + limits + prices + route + plan
 	)
 	const noErrors = "errors = 'openai'\n"
@@ -92,10 +91,6 @@ func TestSelling_Findings(t *testing.T) {
 		"no change":              {nil, ""},
 		"a shadow":               {[]string{limits, limits + "shadow = true\n"}, "its notify_at writes no event"},
 		"a quiet shadow":         {[]string{"notify_at = [100]", "shadow = true"}, ""},
-		"a new plan":             {[]string{plan, plan + team}, "the new plan team is not in plan_limits, so it gets the policy's limit of 100"},
-		"a listed plan":          {[]string{plan, plan + team, "5000", "5000, team = 100"}, ""},
-		"a plan of no policy":    {[]string{plan, plan + team, limits, limits + "plans = ['pro']\n"}, ""},
-		"a renamed plan":         {[]string{plan, team + "original_name = 'pro'", "pro = 5000", "none = 1"}, ""},
 		"no errors":              {[]string{noErrors, ""}, `set errors = "openai"`},
 		"no errors, with fields": {[]string{noErrors, "", prices, "cost_fields = ['usage.total_tokens']\n"}, `set errors = "openai"`},
 		"other errors":           {[]string{noErrors, "errors = ''\n"}, ""},
@@ -103,9 +98,8 @@ func TestSelling_Findings(t *testing.T) {
 		"another path":           {[]string{noErrors, "", "'/v1'", "'/summarize'"}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			before, after := mustOverlay(t, Default(), text), mustOverlay(t, Default(), strings.NewReplacer(tt.edits...).Replace(text))
-			found := append(before.Config.newPlanFindings(&after.Config), after.Config.shadowNoticeFindings()...)
-			got := finding.Texts(append(found, after.Config.openAIErrorFindings()...))
+			live := mustOverlay(t, Default(), strings.NewReplacer(tt.edits...).Replace(text))
+			got := finding.Texts(append(live.Config.shadowNoticeFindings(), live.Config.openAIErrorFindings()...))
 			if len(got) != min(len(tt.want), 1) || !strings.Contains(fmt.Sprint(got), tt.want) {
 				t.Errorf("got %q, want %q", got, tt.want)
 			}

@@ -146,10 +146,6 @@ var checkSamples = map[string]checkSample{
 		says: "a tag without a row in prices", live: sampleRoute + samplePolicy + "by = ['key']\nprices = [{ tags = ['large'], cost = 2 }]",
 	},
 	"a notice never comes": {says: "writes no event", live: sampleQuota + "shadow = true\nnotify_at = [100]"},
-	"a new plan gets the base quota": {
-		says:   "the new plan team is not in plan_limits",
-		before: []string{sampleQuota + "plan_limits.none = 1"}, live: sampleQuota + "plan_limits.none = 1\n[plans.team]\nlimit = 5",
-	},
 	"OpenAI's clients cannot read a refusal": {
 		says: "errors is not set", live: strings.Replace(sampleRoute, "/app", "/v1", 1) + sampleQuota + "routes = ['app']\ncost_fields = ['usage.total_tokens']",
 	},
