@@ -72,8 +72,8 @@ func TestBenchRun_EveryScenario_Long(t *testing.T) {
 		case p.Started.IsZero():
 			t.Errorf("%s: Started is zero, want a time", name)
 		}
-		if len(report.Notes) != 1 || !strings.Contains(report.Notes[0], "policies: pass --admin") {
-			t.Errorf("%s: got the notes %q, want only one about policies", name, report.Notes)
+		if len(report.Notes) > 0 {
+			t.Errorf("%s: got the notes %q, want none", name, report.Notes)
 		}
 		for _, s := range report.Steps {
 			switch {
