@@ -133,7 +133,8 @@ redirect_uris = ["https://app.example.com/in"]
 	}
 
 	second := file("second.toml", strings.Replace(first, "limit = 7", "limit = 8", 1))
-	if out := c.operate(t, 3, "policy", "apply", "--yes", second); out != "against version 1:\n~ limits.anonymous.limit = 7 → 8\nversion 2 is in force\n" {
+	const effect = "opens   GET /invoices: visitors now get 8 a minute for each address (shared by all routes without an anonymous_limit) (was: 7 a minute for each address)\n"
+	if out := c.operate(t, 3, "policy", "apply", "--yes", second); out != "against version 1:\n~ limits.anonymous.limit = 7 → 8\n"+effect+"version 2 is in force\n" {
 		t.Errorf("apply:\n%s", out)
 	}
 	// A node that is killed goes by them again as soon as it answers.
