@@ -145,7 +145,7 @@ func TestSuspension_MembersKeepTheirAccounts(t *testing.T) {
 	s.Want(s.Send("GET", "/api/v1/auth/sessions", p.Token, nil), 200, "")
 	s.Want(s.Send("POST", "/api/v1/auth/me/invitations/"+host.Org+"/accept", p.Token, nil), 200, "")
 	token, _ := s.SpeaksFor(s.Send("POST", "/api/v1/auth/refresh", "", apitest.Object{"refresh_token": p.Refresh, "organization_id": host.Org}), host.Org)
-	s.CreateKey(token, host.Org)
+	s.CreateKey(token, host.Org, "events:read")
 	s.Want(s.Send("GET", "/app", p.Token, nil), 403, "owner_disabled")
 	s.Want(s.Send("POST", "/api/v1/auth/logout", p.Token, nil), 204, "")
 
@@ -170,7 +170,7 @@ func TestSuspension_EndsStreamsAndThePlan(t *testing.T) {
 	wantLimit(apitest.Rule(5e6))
 	session, _ := s.signIn(p, team)
 	var streams []io.Reader
-	for _, secret := range []string{session, apitest.SecretOf(s.CreateKey(p.Token, team))} {
+	for _, secret := range []string{session, apitest.SecretOf(s.CreateKey(p.Token, team, "events:read"))} {
 		req, _ := http.NewRequestWithContext(t.Context(), "GET", "http://"+s.Addr+"/app?endless=text/event-stream", nil)
 		req.Header.Set("Authorization", "Bearer "+secret)
 		resp, err := s.Client.Do(req)

@@ -18,7 +18,7 @@ func TestSuspension_OutlastsAnImport(t *testing.T) {
 	t.Parallel()
 	from := apitest.StartAccounts(t, nil)
 	p := from.Register()
-	secret := apitest.SecretOf(from.CreateKey(p.Token, p.Org))
+	secret := apitest.SecretOf(from.CreateKey(p.Token, p.Org, "events:read"))
 	hash := sha256.Sum256([]byte(secret))
 	if _, err := from.Server.Sellers().DisableOrganization(t.Context(), apitest.Operator, p.Org, false, ""); err != nil {
 		t.Fatal(err)
