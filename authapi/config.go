@@ -93,7 +93,7 @@ type Config struct {
 	// then also counts as one owner. If it is nil, every organization has every scope, and chooses the owners of its keys.
 	SelfServiceScopes *[]string
 
-	// TLS is the TLS configuration of Serve; nil for plain HTTP. Its NextProtos must be empty or name only HTTP/1.1.
+	// TLS is the TLS configuration of Serve; nil for plain HTTP. Its NextProtos may name "h2" and "http/1.1", or be empty.
 	TLS *tls.Config
 
 	ReadTimeout, WriteTimeout, IdleTimeout time.Duration

@@ -146,6 +146,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.shutDown.Store(true)
 	err := s.acceptor.Stop()
 	s.edge.MarkRequests()
+	s.edge.GoAway() // first, so that the client of a subscription reconnects elsewhere
 	s.gateway.EndSubscriptions()
 	err = errors.Join(err, s.http.ShutdownWithContext(ctx), s.gubernator.ShutdownWithContext(ctx))
 	if err == nil {

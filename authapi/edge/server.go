@@ -12,6 +12,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/edge/conn"
+	"sluice/authapi/edge/internal/http2"
 	"sluice/authapi/web"
 )
 
@@ -23,7 +24,11 @@ func (e *Edge) NewServer() *fasthttp.Server {
 	server.Handler, server.ErrorHandler = e.handle, e.ifUsed(e.handleBroken)
 	server.ExpectHandler, server.HeaderReceived = e.inTime(e.expect), headerReceived
 	server.MaxRequestBodySize, server.StreamRequestBody = web.MaxBody, true
-	server.Concurrency = 2 * e.cfg.HTTP.MaxConns // never reached: the acceptor enforces the limit
+	server.Concurrency = 3 * e.cfg.HTTP.MaxConns // never reached: the acceptor limits connections, and the streams that outlive theirs
+	streams := &http2.Server{
+		Handle: e.handle, HandleBroken: e.handleBroken, Acceptor: e.acceptor, Tracker: &e.conns, HTTP: e.cfg.HTTP, Log: e.log, ConnLog: server.Logger,
+	}
+	server.NextProto(http2.Protocol, streams.Serve) // only if the listener's TLS offers it
 	return server
 }
 
@@ -121,7 +126,10 @@ func (e *Edge) handleBroken(ctx *fasthttp.RequestCtx, err error) {
 func (e *Edge) brokenProblem(err error) *web.Problem {
 	var small *fasthttp.ErrSmallBuffer
 	var netErr net.Error
+	var named *web.Problem
 	switch {
+	case errors.As(err, &named):
+		return named
 	case errors.As(err, &small):
 		return web.NewProblem(http.StatusRequestHeaderFieldsTooLarge, "headers_too_large",
 			fmt.Sprintf("the request's first line and headers are longer than %d bytes", e.cfg.HTTP.MaxHeader)).

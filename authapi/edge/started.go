@@ -21,6 +21,9 @@ func (e *Edge) Stop() {
 	e.conns.Stop()
 }
 
+// GoAway asks the clients of HTTP/2 to send no further requests.
+func (e *Edge) GoAway() { e.conns.GoAway() }
+
 // ReviewConnections lets the clients go unless the node is preferred. See [conn.Tracker.Review].
 func (e *Edge) ReviewConnections(standing conn.Standing) { e.conns.Review(standing, time.Now()) }
 

@@ -124,7 +124,7 @@ func (d *downloadReader) awaitUpstream() {
 func (d *downloadReader) awaitClient(n int) {
 	x, pause, now := d.x, d.pause().longest, time.Now()
 	if !d.patient {
-		pause = d.lead.beginWrite(n, now)
+		pause = d.lead.beginWrite(n*d.writers(), now)
 	}
 	x.await(downloading, clientSide)
 	x.mu.Lock()
@@ -139,6 +139,15 @@ func (d *downloadReader) awaitClient(n int) {
 	if d.patient {
 		x.writePause = pause
 	}
+}
+
+// writers returns how many responses share the lowest speed. The streams of an HTTP/2 connection do, because they share the client's
+// line. A response whose cost is awaited does not, or its client could stall the upstream by opening more streams.
+func (d *downloadReader) writers() int {
+	if d.x.costIsRead {
+		return 1
+	}
+	return conn.Writers(d.x.conn)
 }
 
 // renewWriteDeadline gives a client that does not read its whole pause again, if the route's idle_timeout applies to it.

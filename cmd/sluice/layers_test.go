@@ -68,7 +68,7 @@ var layers = []area{
 			"gateway edge/idempotency internal/mailing",
 			"gateway/chatusage gateway/internal/readahead internal/testhook",
 			"edge",
-			"edge/browser refusal",
+			"edge/browser edge/internal/http2 refusal",
 			"edge/callers edge/conn credential usage/period",
 			"apiconfig policy",
 			"cluster edge/identity operator/importfile issuer account/password policy/route requestlog",

@@ -6,6 +6,8 @@
 // X-Forwarded-For, Forwarded or the PROXY protocol. Their lists are read from the right, because a client can write
 // anything to the left.
 //
+// With HTTP/2, a connection is [Shared], and each request has a [Stream] in its place. Streams have the same limits as connections.
+//
 // A connection that is closed with unread bytes sends a TCP reset, which can destroy the response before the client has read
 // it. [Linger] prevents that.
 //
@@ -37,7 +39,7 @@ type Config struct {
 
 	HTTP apiconfig.HTTP
 
-	// Refused is told the client of each connection that is closed because its address has too many. It may be nil.
+	// Refused is told the client of each connection or stream that is closed because its address has too many. It may be nil.
 	Refused func(netip.Addr)
 }
 
@@ -54,6 +56,7 @@ type Acceptor struct {
 	outer     [outerSlots]outerSlot
 	balancers balancers
 	http2     sync.Once // see noteHTTP2
+	grpc      sync.Once // see NoteGRPC
 }
 
 // New returns the Acceptor for cfg. It starts no goroutines.

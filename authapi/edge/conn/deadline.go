@@ -86,6 +86,10 @@ func (d *deadline) progressed() {
 // Linux wakes a writer only once a third of its buffer is free, which can be more than a megabyte. Without the retries, a slow reader
 // would seem to pause.
 func PaceWrites(raw net.Conn, pause time.Duration, renews bool) {
+	if s, ok := raw.(*Stream); ok {
+		s.pace(pause, renews)
+		return
+	}
 	own := acceptedOf(raw)
 	if own == nil {
 		return

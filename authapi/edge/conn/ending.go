@@ -37,7 +37,7 @@ type ending struct {
 	released atomic.Bool // it ends instead of waiting for another request
 }
 
-// endingOf returns nil for a connection of another listener.
+// endingOf returns nil for a Stream, and for a connection of another listener.
 func endingOf(raw net.Conn) *ending {
 	if own := acceptedOf(raw); own != nil {
 		return &own.ending
@@ -69,6 +69,9 @@ func Recorded(raw net.Conn) bool {
 
 // Earlier reports whether the connection's request was already running at the last [Tracker.Mark].
 func Earlier(raw net.Conn) bool {
+	if s, ok := raw.(*Stream); ok {
+		return s.shared.isEarlier(s)
+	}
 	e := endingOf(raw)
 	return e != nil && e.earlier.Load()
 }

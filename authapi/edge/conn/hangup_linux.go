@@ -6,9 +6,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// HungUp reports whether either end has closed the connection. It polls instead of reading, so the unread bytes of a pipelined
+// socketHungUp reports whether either end has closed the connection. It polls instead of reading, so the unread bytes of a pipelined
 // request do not hide the close. Package net has no way to ask for that.
-func HungUp(c net.Conn) bool {
+func socketHungUp(c net.Conn) bool {
 	tcp := TCPOf(c)
 	if tcp == nil {
 		return false

@@ -28,26 +28,28 @@ type admission struct {
 	slots    chan struct{} // one element for each open connection
 
 	open    atomic.Int64
-	refused atomic.Uint64 // connections closed because their address had too many
+	streams atomic.Int64  // of HTTP/2; they have the same bounds as connections, but their own count
+	refused atomic.Uint64 // see ConnectionCount
 
-	mu         sync.Mutex // guards what follows, and conn.counted and conn.closed
-	counts     map[netip.Addr]int
-	ipv6Prefix int
-	listeners  []*admittedListener
-	stopped    bool
+	mu             sync.Mutex // guards what follows, and conn.counted and conn.closed
+	counts         map[netip.Addr]int
+	addressStreams map[netip.Addr]*addressStreams
+	ipv6Prefix     int
+	listeners      []*admittedListener
+	stopped        bool
 }
 
 func newAdmission(ac *Acceptor) *admission {
 	return &admission{
 		acceptor: ac, perIP: ac.cfg.HTTP.MaxConnsPerIP, slots: make(chan struct{}, ac.cfg.HTTP.MaxConns),
-		counts: map[netip.Addr]int{}, ipv6Prefix: web.DefaultIPv6Prefix,
+		counts: map[netip.Addr]int{}, addressStreams: map[netip.Addr]*addressStreams{}, ipv6Prefix: web.DefaultIPv6Prefix,
 	}
 }
 
 // ConnectionCount counts the connections to the public listener.
 type ConnectionCount struct {
 	Open    int64  // now
-	Refused uint64 // total closed because their address had too many
+	Refused uint64 // total closed because their address had too many, and HTTP/2 streams reset for lack of room
 }
 
 // Connections returns the counts of all listeners. Safe for concurrent use.
@@ -74,10 +76,7 @@ func (ad *admission) count(c *conn, addr netip.Addr) error {
 	defer ad.mu.Unlock()
 	a := web.ClientNetwork(addr, ad.ipv6Prefix).Addr()
 	if ad.counts[a] >= ad.perIP {
-		ad.refused.Add(1)
-		if refused := ad.acceptor.cfg.Refused; refused != nil {
-			refused(addr)
-		}
+		ad.refuse(addr)
 		return errTooManyConns
 	}
 	if !c.closed {
@@ -85,6 +84,14 @@ func (ad *admission) count(c *conn, addr netip.Addr) error {
 		c.counted = a
 	}
 	return nil
+}
+
+// refuse notes that addr has too many connections or streams.
+func (ad *admission) refuse(addr netip.Addr) {
+	ad.refused.Add(1)
+	if refused := ad.acceptor.cfg.Refused; refused != nil {
+		refused(addr)
+	}
 }
 
 // conn is an accepted connection. Close frees its slot. fasthttp's ConnState cannot do that, because it sees only the TLS
@@ -109,6 +116,7 @@ type conn struct {
 	client atomic.Pointer[net.TCPAddr]
 
 	cork             cork
+	shared           *Shared // nil unless the connection speaks HTTP/2; cork.mu guards it
 	reading, writing deadline
 	unasked          atomic.Int32 // see UnaskedBody
 }
@@ -177,6 +185,9 @@ func (c *conn) readPayload(p []byte) (int, error) {
 func (c *conn) write(p []byte) (int, error) {
 	if c.refused.Load() {
 		return 0, net.ErrClosed
+	}
+	if c.shared != nil {
+		return c.shared.write(p)
 	}
 	n, err := c.Conn.Write(p)
 	for n < len(p) && (err == nil || c.writing.extended(err, c.Conn.SetWriteDeadline)) {
@@ -312,7 +323,8 @@ func Reset(raw net.Conn) {
 	_ = own.Conn.Close()
 }
 
-// acceptedOf is what the listener made of a connection, below TLS; nil for one of another listener.
+// acceptedOf is what the listener made of a connection, below TLS; nil for one of another listener. It must never unwrap a
+// Stream, whose siblings would be hit too.
 func acceptedOf(raw net.Conn) *conn {
 	if secure, ok := raw.(*tls.Conn); ok {
 		raw = secure.NetConn()

@@ -76,6 +76,21 @@ func (t *Tracker) Review(standing Standing, now time.Time) {
 			wakeIfIdle(raw.(net.Conn))
 		}
 	}
+	for s := range t.shared.Range {
+		s.(*Shared).review(r, standing, now)
+	}
+}
+
+// review is Review for an HTTP/2 connection. GOAWAY tells the client which requests to repeat, so no promise holds it back.
+func (s *Shared) review(r *release, standing Standing, now time.Time) {
+	switch {
+	case r == nil, standing.is(Sole), !s.own.ending.opened.Before(r.openedBefore):
+		s.dueSince = time.Time{}
+	case s.dueSince.IsZero():
+		s.dueSince = now
+	case now.Sub(s.dueSince) >= closeDelay:
+		s.leave()
+	}
 }
 
 // releaseFor returns which connections end, or nil if none does. The caller holds t.reviewing.
@@ -96,15 +111,27 @@ func (t *Tracker) releaseFor(standing Standing, now time.Time) *release {
 }
 
 // Releases reports whether the response that begins now must be the connection's last. refused means that it is the node's own 503.
+// A Stream's response cannot say so, and Releases sends GOAWAY instead.
 func (t *Tracker) Releases(raw net.Conn, refused bool) bool {
 	r := t.release.Load()
 	if r == nil {
+		return false
+	}
+	if s, ok := raw.(*Stream); ok {
+		if r.ends(&s.shared.own.ending, refused) {
+			s.shared.leave()
+		}
 		return false
 	}
 	e := endingOf(raw)
 	if e != nil {
 		e.promised.Store(true)
 	}
+	return r.ends(e, refused)
+}
+
+// ends reports whether a response releases its connection. e may be nil.
+func (r *release) ends(e *ending, refused bool) bool {
 	return (r.failing && refused) || (e != nil && e.opened.Before(r.openedBefore))
 }
 

@@ -12,11 +12,13 @@ import (
 // Tracker follows the connections of fasthttp servers. If a server's shutdown times out, fasthttp leaves them open and serves them
 // again. Stop ends them. The zero Tracker is ready, and safe for concurrent use.
 type Tracker struct {
-	open    sync.Map // *ending by net.Conn
-	stopped atomic.Bool
-	release atomic.Pointer[release] // nil while the node is Preferred
+	open      sync.Map // *ending by net.Conn
+	shared    sync.Map // the keys are the *Shared, which open lacks
+	stopped   atomic.Bool
+	goingAway atomic.Bool
+	release   atomic.Pointer[release] // nil while the node is Preferred
 
-	reviewing sync.Mutex // guards servedAt, and ending.dueSince
+	reviewing sync.Mutex // guards servedAt, and each dueSince
 	servedAt  time.Time  // the last Review at which the node was not Failing
 }
 
@@ -55,6 +57,9 @@ func (t *Tracker) Mark() {
 		e := value.(*ending)
 		e.earlier.Store(e.active.Load())
 	}
+	for s := range t.shared.Range {
+		s.(*Shared).mark()
+	}
 }
 
 // Earlier returns how many of the requests that Mark has found are still running.
@@ -64,12 +69,24 @@ func (t *Tracker) Earlier() (n int) {
 			n++
 		}
 	}
+	for s := range t.shared.Range {
+		n += s.(*Shared).countEarlier()
+	}
 	return n
 }
 
-// Stop ends the idle connections now, and each of the others after its request.
+// GoAway sends GOAWAY on all HTTP/2 connections, and on those to come. fasthttp's shutdown would only wait for them.
+func (t *Tracker) GoAway() {
+	t.goingAway.Store(true)
+	for s := range t.shared.Range {
+		s.(*Shared).leave()
+	}
+}
+
+// Stop ends the idle connections now, and each of the others after its requests.
 func (t *Tracker) Stop() {
 	t.stopped.Store(true)
+	t.GoAway()
 	for raw, e := range t.open.Range {
 		t.endIfIdle(raw.(net.Conn), e.(*ending))
 	}

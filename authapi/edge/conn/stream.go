@@ -1,0 +1,287 @@
+package conn
+
+import (
+	"cmp"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"sync"
+	"time"
+)
+
+// streamStep is how many bytes of a stream a slow client must take within each pause. It is one frame.
+const streamStep = 16 << 10
+
+// Stream is one request on a [Shared] connection, and takes the connection's place for the handlers. Read returns the request's body,
+// and Write sends the response's body. Functions of this package that act on a socket do nothing with a Stream, because they would
+// hit its siblings.
+//
+// As on a socket, a deadline counts only during a read or write, and can be moved. The deadlines of package net/http are final, and
+// also end a stream that is merely quiet.
+type Stream struct {
+	shared  *Shared
+	marks   uint64 // those of shared when the stream began
+	request *http.Request
+
+	left    int64 // bytes of the request's body; negative if that is unknown. Only Read uses it.
+	bodyErr error // why the body has broken off; fill sets it before it closes the pipe
+
+	using    sync.Mutex          // held while response is used; lock order: using -> mu
+	response http.ResponseWriter // nil after Detach
+	written  int64
+
+	mu                sync.Mutex // guards what follows
+	body              net.Conn   // the end of a pipe; nil until the first Read
+	readDue, writeDue time.Time
+	renewal           time.Duration // each step moves writeDue this far from then; 0 if it does not
+	timer             *time.Timer   // runs expire; nil until the first write
+	writing, expired  bool
+}
+
+// Read implements net.Conn. The first call makes the server send 100 Continue, if the client waits for that.
+func (s *Stream) Read(p []byte) (int, error) {
+	if s.left == 0 {
+		return 0, io.EOF
+	}
+	n, err := s.openBody().Read(p)
+	s.left -= int64(n)
+	switch {
+	case n > 0 && s.left == 0: // as from fasthttp, so that the upload has ended before an upstream can respond to it
+		return n, io.EOF
+	case errors.Is(err, io.EOF) && s.bodyErr != nil:
+		return n, io.ErrUnexpectedEOF
+	}
+	return n, err
+}
+
+// openBody returns a pipe with the request's body. Unlike the body itself, it can be read again after a timeout.
+func (s *Stream) openBody() net.Conn {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.body == nil {
+		var to net.Conn
+		s.body, to = net.Pipe()
+		_ = s.body.SetReadDeadline(s.readDue) // the pipe is open
+		go s.fill(to)
+	}
+	return s.body
+}
+
+var bodyBuffers = sync.Pool{New: func() any { return new([32 << 10]byte) }}
+
+// fill copies the request's body to a pipe. It returns once that body and the stream are closed, at the latest.
+func (s *Stream) fill(to net.Conn) {
+	buffer := bodyBuffers.Get().(*[32 << 10]byte)
+	defer bodyBuffers.Put(buffer)
+	_, s.bodyErr = io.CopyBuffer(to, s.request.Body, buffer[:])
+	_ = to.Close() // cannot fail
+}
+
+// Respond sets the response's status, and the header that fill makes. They leave with the first Write or Flush.
+func (s *Stream) Respond(status int, fill func(http.Header)) {
+	s.using.Lock()
+	defer s.using.Unlock()
+	if s.response != nil {
+		fill(s.response.Header())
+		s.response.WriteHeader(status)
+	}
+}
+
+// Flush sends the response's header.
+func (s *Stream) Flush() error { return s.send(nil) }
+
+// Write implements net.Conn. It holds nothing back.
+func (s *Stream) Write(p []byte) (n int, _ error) {
+	for n < len(p) {
+		step := p[n:min(n+streamStep, len(p))]
+		if err := s.send(step); err != nil {
+			return n, err
+		}
+		n += len(step)
+	}
+	return n, nil
+}
+
+// Written returns how many bytes Write has sent.
+func (s *Stream) Written() int64 {
+	s.using.Lock()
+	defer s.using.Unlock()
+	return s.written
+}
+
+// send writes and flushes one step, within the deadline.
+func (s *Stream) send(p []byte) (err error) {
+	s.using.Lock()
+	defer s.using.Unlock()
+	if s.response == nil {
+		return net.ErrClosed
+	}
+	if err := s.beginWrite(); err != nil {
+		return err
+	}
+	if len(p) > 0 {
+		_, err = s.response.Write(p)
+	}
+	// After a Write that was too long for the server's buffer, there is nothing to flush, and this returns at once.
+	err = cmp.Or(err, http.NewResponseController(s.response).Flush())
+	if err = cmp.Or(s.endWrite(), err); err == nil {
+		s.written += int64(len(p))
+	}
+	return err
+}
+
+func (s *Stream) beginWrite() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.expired || s.writeIsLateLocked() {
+		return os.ErrDeadlineExceeded
+	}
+	s.writing = true
+	s.shared.writing.Add(1)
+	s.armLocked()
+	return nil
+}
+
+func (s *Stream) endWrite() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.writing = false
+	s.shared.writing.Add(-1)
+	s.armLocked()
+	if s.expired {
+		s.shared.overdue.Add(-1)
+		return os.ErrDeadlineExceeded
+	}
+	if s.renewal > 0 {
+		s.writeDue = time.Now().Add(s.renewal)
+	}
+	return nil
+}
+
+func (s *Stream) writeIsLateLocked() bool {
+	return !s.writeDue.IsZero() && !time.Now().Before(s.writeDue)
+}
+
+// armLocked makes the timer run if a write with a deadline is running, and stops it otherwise.
+func (s *Stream) armLocked() {
+	switch runs := s.writing && !s.writeDue.IsZero(); {
+	case runs && s.timer == nil:
+		s.timer = time.AfterFunc(time.Until(s.writeDue), s.expire)
+	case runs:
+		s.timer.Reset(time.Until(s.writeDue))
+	case s.timer != nil:
+		s.timer.Stop()
+	}
+}
+
+// expire resets the stream if its write has passed the deadline. The write returns once the reset has left.
+func (s *Stream) expire() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.writing && !s.expired && s.writeIsLateLocked() {
+		s.expired = true
+		s.shared.overdue.Add(1)
+		_ = http.NewResponseController(s.response).SetWriteDeadline(time.Unix(1, 0)) // every HTTP/2 response supports it
+	}
+}
+
+// pace is [PaceWrites] for a stream. The shared socket retries its writes in any case.
+func (s *Stream) pace(pause time.Duration, renews bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if renews {
+		s.renewal = pause
+	}
+}
+
+// hungUp reports whether the client has reset the stream, or the connection has ended.
+func (s *Stream) hungUp() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return !s.expired && s.request.Context().Err() != nil
+}
+
+// Detach makes further writes fail, so that the server's handler can return. It waits for a running write, which ends
+// at once if the request's context has.
+func (s *Stream) Detach() {
+	s.using.Lock()
+	defer s.using.Unlock()
+	s.response = nil
+	s.shared.attached.Add(-1)
+}
+
+// Close implements net.Conn. It frees the stream's place, and must be called once.
+func (s *Stream) Close() error {
+	s.mu.Lock()
+	if s.body != nil {
+		_ = s.body.Close() // cannot fail
+	}
+	s.mu.Unlock()
+	s.shared.end(s)
+	return nil
+}
+
+// SetReadDeadline implements net.Conn.
+func (s *Stream) SetReadDeadline(t time.Time) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.readDue = t
+	if s.body != nil {
+		_ = s.body.SetReadDeadline(t) // fails only after the body's end
+	}
+	return nil
+}
+
+// SetWriteDeadline implements net.Conn.
+func (s *Stream) SetWriteDeadline(t time.Time) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.writeDue, s.renewal = t, 0
+	s.armLocked()
+	return nil
+}
+
+// DefaultWriteDeadline sets the write deadline, unless a handler has set one.
+func (s *Stream) DefaultWriteDeadline(t time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.writeDue.IsZero() {
+		s.writeDue = t
+	}
+}
+
+// SetDeadline implements net.Conn.
+func (s *Stream) SetDeadline(t time.Time) error {
+	return errors.Join(s.SetReadDeadline(t), s.SetWriteDeadline(t))
+}
+
+// LocalAddr implements net.Conn.
+func (s *Stream) LocalAddr() net.Addr { return s.shared.own.LocalAddr() }
+
+// RemoteAddr implements net.Conn.
+func (s *Stream) RemoteAddr() net.Addr { return s.shared.own.RemoteAddr() }
+
+// Handshake does nothing. With ConnectionState, it shows fasthttp that the request has come over TLS.
+func (*Stream) Handshake() error { return nil }
+
+// ConnectionState returns that of the shared connection.
+func (s *Stream) ConnectionState() tls.ConnectionState { return s.shared.tls.ConnectionState() }
+
+// Writers returns among how many responses the connection's speed would be divided if raw wrote now. Without HTTP/2, that is 1.
+func Writers(raw net.Conn) int {
+	if s, ok := raw.(*Stream); ok {
+		return 1 + int(s.shared.writing.Load())
+	}
+	return 1
+}
+
+// HungUp reports whether the client has reset its stream, or either end has closed the connection.
+func HungUp(raw net.Conn) bool {
+	if s, ok := raw.(*Stream); ok {
+		return s.hungUp()
+	}
+	return socketHungUp(raw)
+}

@@ -1,0 +1,173 @@
+// Package http2 gives the requests of an HTTP/2 connection to the handlers that serve HTTP/1.1.
+//
+// Start with [Server.Serve].
+//
+// Package net/http speaks the protocol. Each request's head is written as HTTP/1.1 text and parsed by fasthttp, so that one parser
+// judges both protocols (head.go). Bodies are never framed again. A [conn.Stream] takes the connection's place.
+//
+// It has no plain-text HTTP/2, WebSockets, push or trailers.
+package http2
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"runtime/debug"
+	"sync"
+	"time"
+
+	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/apiconfig"
+	"sluice/authapi/edge/conn"
+)
+
+// Protocol is the name of HTTP/2 in a TLS handshake.
+const Protocol = "h2"
+
+// bounds are those of one connection. With Go's default windows, one stalled upload would block all other bodies.
+var bounds = http.HTTP2Config{
+	MaxConcurrentStreams:          250,
+	MaxReadFrameSize:              16 << 10,
+	MaxReceiveBufferPerStream:     512 << 10,
+	MaxReceiveBufferPerConnection: 4<<20 - 1, // the most that net/http allows
+}
+
+// Server serves HTTP/2 connections. All fields are required, and do not change. It is safe for concurrent use.
+type Server struct {
+	Handle       fasthttp.RequestHandler
+	HandleBroken func(*fasthttp.RequestCtx, error) // responds to a request that cannot be parsed
+	Acceptor     *conn.Acceptor
+	Tracker      *conn.Tracker
+	HTTP         apiconfig.HTTP
+	Log          *slog.Logger
+	ConnLog      fasthttp.Logger // gets messages about single connections
+
+	heads sync.Pool // of *head
+}
+
+// Serve serves a TLS connection of the Acceptor. It returns when the connection and all its requests have ended.
+func (s *Server) Serve(raw net.Conn) error {
+	shared := s.Tracker.Share(raw)
+	if shared == nil {
+		return errors.New("HTTP/2 needs a TLS connection of the public listener")
+	}
+	defer shared.Close()
+	greeted, closed := make(chan struct{}), make(chan struct{})
+	greet := sync.OnceFunc(func() { close(greeted) })
+	// Each connection has its own server, because only a server's Shutdown sends GOAWAY to an idle client.
+	server := &http.Server{
+		Handler:                      http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.serveStream(shared, w, r) }),
+		DisableGeneralOptionsHandler: true,
+		HTTP2:                        &bounds,
+		MaxHeaderBytes:               2 * s.HTTP.MaxHeader, // so that our own 431 comes first
+		IdleTimeout:                  s.HTTP.IdleTimeout,
+		WriteTimeout:                 s.HTTP.WriteTimeout, // only for the refusals that net/http makes itself: see serveStream
+		ErrorLog:                     slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug),
+		ConnState: func(_ net.Conn, state http.ConnState) {
+			switch state {
+			case http.StateActive, http.StateIdle:
+				greet()
+			case http.StateClosed:
+				close(closed)
+			case http.StateNew, http.StateHijacked:
+			}
+		},
+	}
+	ignorePriorities(server)
+	if err := server.Serve(&oneConn{conn: raw, addr: raw.LocalAddr()}); !errors.Is(err, errAccepted) {
+		return fmt.Errorf("serve HTTP/2: %w", err)
+	}
+	// Before the client's preface, a Shutdown would miss the connection.
+	select {
+	case <-greeted:
+	case <-closed:
+	case <-time.After(s.HTTP.ReadTimeout):
+		conn.Reset(raw)
+	}
+	select {
+	case <-shared.Leaving():
+		ended, cancel := context.WithCancel(context.Background())
+		cancel()
+		_ = server.Shutdown(ended) // it only says that it has not waited
+		<-closed
+	case <-closed:
+	}
+	return nil
+}
+
+// serveStream is the handler of net/http. The request runs beside it, and may go on for its cost after the client has reset the stream.
+// In the handler, it would take one of the connection's places from other callers.
+func (s *Server) serveStream(shared *conn.Shared, w http.ResponseWriter, r *http.Request) {
+	defer r.Body.Close() // discards what has arrived
+	stream := shared.Open(w, r)
+	if stream == nil {
+		panic(http.ErrAbortHandler)
+	}
+	defer stream.Detach()
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Time{}) // the stream has its own; every HTTP/2 response supports it
+	whole := make(chan bool, 1)
+	go func() { whole <- s.run(stream, r) }()
+	select {
+	case ok := <-whole:
+		if ok {
+			return
+		}
+	case <-r.Context().Done():
+	}
+	panic(http.ErrAbortHandler) // resets the stream, so that the client does not take a part of the response for the whole
+}
+
+var contexts = sync.Pool{New: func() any { return new(fasthttp.RequestCtx) }}
+
+// run serves a request, and reports whether the client has got the whole response.
+func (s *Server) run(stream *conn.Stream, r *http.Request) (whole bool) {
+	defer stream.Close()
+	ctx := contexts.Get().(*fasthttp.RequestCtx)
+	defer func() {
+		if failure := recover(); failure != nil {
+			s.Log.Error("handler panicked", "panic", fmt.Sprint(failure), "in", "stream", "stack", string(debug.Stack()))
+		}
+		ctx.Response.Reset() // closes a body that was not sent, which ends its billing
+		ctx.Request.Reset()
+		ctx.Init2(nil, nil, true)
+		contexts.Put(ctx)
+	}()
+	ctx.Init2(stream, s.ConnLog, true)
+	ctx.Response.Header.SetNoDefaultContentType(true)
+	_ = stream.SetReadDeadline(time.Now().Add(s.HTTP.ReadTimeout)) // cannot fail
+	if isGRPC(r) {
+		s.Acceptor.NoteGRPC(stream.RemoteAddr())
+	}
+	if err := s.readRequest(&ctx.Request, r, stream); err != nil {
+		s.HandleBroken(ctx, err)
+	} else {
+		s.Handle(ctx)
+	}
+	stream.DefaultWriteDeadline(time.Now().Add(s.HTTP.WriteTimeout))
+	return writeResponse(stream, &ctx.Response, r.Method == http.MethodHead) == nil
+}
+
+// errAccepted ends a server's Serve, while its connection goes on.
+var errAccepted = errors.New("the connection has been accepted")
+
+// oneConn is a listener that has one connection.
+type oneConn struct {
+	conn net.Conn // nil after Accept
+	addr net.Addr
+}
+
+func (l *oneConn) Accept() (net.Conn, error) {
+	c := l.conn
+	if c == nil {
+		return nil, errAccepted
+	}
+	l.conn = nil
+	return c, nil
+}
+
+func (l *oneConn) Addr() net.Addr { return l.addr }
+func (l *oneConn) Close() error   { return nil }
