@@ -347,6 +347,9 @@ func (n *Node) listen() error {
 		return err
 	}
 	apiConfig.TLS = n.domains.TLS()
+	if apiConfig.TLS != nil && n.cfg.HTTP.HTTP2 {
+		apiConfig.TLS.NextProtos = []string{"h2", "http/1.1"}
+	}
 	n.startHashing(&apiConfig)
 	if n.api, err = authapi.New(apiConfig); err != nil {
 		return err

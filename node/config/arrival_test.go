@@ -44,7 +44,7 @@ var readInPlace = []string{
 	"edition", "name", "cluster", "data_dir", "initial_members", "initial_count", "join", "leave_on_stop", "restrict_local_operators",
 	"peer", "gossip", "raft", "storage", "admin", "gubernator", "secrets", "log", "access_log", "backup", "membership", "webhooks",
 	"restore_shares_after", "settings_file",
-	"http.listen", "http.tls_cert", "http.tls_key", "http.acme", "http.drain_delay", "http.drain_timeout",
+	"http.listen", "http.tls_cert", "http.tls_key", "http.http2", "http.acme", "http.drain_delay", "http.drain_timeout",
 	"grpc.listen", "grpc.tls_cert", "grpc.tls_key", "grpc.client_ca",
 	"limits.lease", "limits.dead_after", "auth.max_staleness",
 }

@@ -88,6 +88,7 @@ var checks = []check{
 	{"the node does not serve without a leader", inForce((*Config).failureFindings)},
 	{"limits may be exceeded after a failure", inForce((*Config).excessFindings)},
 	{"lost shares do not return", ofFile((*Config).powerCutFindings)},
+	{"HTTP/2 lacks HTTPS", ofFile((*Config).http2Findings)},
 	{"preflights reach the application", ofFile((*Config).preflightFindings)},
 	{"the node has no edition", ofFile((*Config).editionFindings)},
 	{"an outdated copy undoes a later change", ofChange((*Inputs).undoneFindings)},

@@ -25,7 +25,7 @@ var uncomparedKeys = []string{
 	"auth.max_account_bytes",
 	// What fits the machine and its network.
 	"raft", "storage", "http.read_timeout", "http.write_timeout", "http.idle_timeout", "http.max_connections",
-	"http.max_connections_per_address", "http.drain_delay", "http.drain_timeout", "cors.max_age", "auth.argon2", "auth.credential_cache",
+	"http.max_connections_per_address", "http.http2", "http.drain_delay", "http.drain_timeout", "cors.max_age", "auth.argon2", "auth.credential_cache",
 	"auth.credential_cache_bytes", "limits.max_clock_skew", "limits.lease", "limits.dead_after", "limits.max_buckets", "limits.draw_wait",
 	"limits.allowance", "limits.max_allowances", "limits.max_quotas",
 	// What a node reports.

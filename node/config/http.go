@@ -27,6 +27,7 @@ type HTTPConfig struct {
 	ProxyProtocol bool              `toml:"proxy_protocol"`   // connections of trusted proxies begin with a PROXY header
 	TLSCert       string            `toml:"tls_cert"`         // PEM, with the chain; "" without ACME.Domains: plain HTTP
 	TLSKey        string            `toml:"tls_key"`          // PEM
+	HTTP2         bool              `toml:"http2"`            // HTTPS clients may use HTTP/2
 	DrainDelay    tomlfile.Duration `toml:"drain_delay"`      // between "not ready" and refusing new connections
 	DrainTimeout  tomlfile.Duration `toml:"drain_timeout"`    // for requests in flight
 	ACME          ACMEConfig        `toml:"acme"`
@@ -77,6 +78,14 @@ func (c *Config) timeoutFindings() []Finding {
 		drain = nil
 	}
 	return append(routes.TimeoutFindings(c.Routes, drain), c.paidTimeoutFindings()...)
+}
+
+func (c *Config) http2Findings() []Finding {
+	if !c.HTTP.HTTP2 || c.HTTP.Secure() {
+		return nil
+	}
+	return []Finding{finding.New("http.http2", "http.http2 has no effect, because this node serves no HTTPS",
+		"set http.acme.domains or http.tls_cert (docs/operate/https.md), or remove the setting")}
 }
 
 // applyTo sets the fields of the API's configuration that this section determines.

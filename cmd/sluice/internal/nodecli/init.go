@@ -23,6 +23,7 @@ type InitCommand struct {
 	Edition        *int     `placeholder:"YEAR" help:"Write 2027 for a new installation. What you leave out of the settings then stays as it is, or is closed."`
 	Upstream       string   `placeholder:"URL" help:"The application to protect. Every request to it then needs a key or a token."`
 	Domain         []string `placeholder:"NAME" help:"Serve HTTPS for these names, with certificates from Let's Encrypt. The host of --public-url is added."`
+	HTTP2          bool     `name:"http2" help:"Let HTTPS clients use HTTP/2, so that a browser can keep more than six streams open."`
 	Listen         *string  `placeholder:"ADDR" help:"Where clients reach a node (default: :8080; with --domain :443, except in the image)."`
 	Dir            string   `placeholder:"DIR" help:"Where to write (default: /etc/sluice if it exists; otherwise, and with --nodes, the current directory or the image's volume)."`
 	Nodes          []string `placeholder:"HOST[:PORT]" help:"Write a directory for each of these nodes of a cluster. A node uses PORT (default: 7100) and the next two."`
