@@ -120,16 +120,17 @@ func (q *QuotaLog) TakeHold(charges []Charge, verdicts []Verdict, open OpenHold)
 	return outcome, err
 }
 
-// openHold proposes the hold. If units are short, the nodes return what they can, and it proposes again once enough are free.
+// openHold proposes the hold, as soon as the log's time is recent enough for its dates.
+// If units are short, the nodes return what they can, and it proposes again once enough are free.
 func (q *QuotaLog) openHold(parts []allowance.Request, open OpenHold) (Outcome, error) {
 	var shortAt time.Time
 	for began := time.Now(); ; time.Sleep(holdPoll) {
 		h, outcome, final := q.planHold(parts)
 		tried, late := !shortAt.IsZero(), time.Since(began) >= allowance.MaxWait
 		switch {
-		case final, tried && outcome != Admitted && (late || time.Since(shortAt) >= q.node.Patience()):
+		case final, late && outcome == Undecided, tried && outcome != Admitted && (late || time.Since(shortAt) >= q.node.Patience()):
 			return outcome, nil
-		case tried && outcome != Admitted:
+		case outcome == Undecided, tried && outcome != Admitted:
 			continue
 		case tried && late:
 			return Undecided, nil // other holds have taken the units each time
@@ -163,7 +164,7 @@ func (q *QuotaLog) planHold(parts []allowance.Request) (h *quota.Hold, outcome O
 		h.Parts[i], parts[i].Verdict = q.node.PlanHold(q.limiter.instant(), &parts[i].Charge, h.At)
 		outcome = max(outcome, parts[i].Verdict.Outcome)
 	}
-	return h, outcome, outcome == Undecided
+	return h, outcome, false
 }
 
 // refusal returns the verdict of a charge that no recall can help. Otherwise the verdict is Admitted. Take confirms a refusal, so

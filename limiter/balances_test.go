@@ -209,6 +209,61 @@ func TestTakeHold_TakesAllOrNothingAndIsSettledOnce(t *testing.T) {
 	})
 }
 
+// The log's time moves only with commands for quotas, so it is old in a new or idle cluster.
+func TestTakeHold_CountsInThePresentPeriod(t *testing.T) {
+	t.Parallel()
+	const threeMonths = 93 * 24 * 3600 * 1000
+	for name, makeOld := range map[string]func(*quotaLog){
+		"an idle cluster": func(q *quotaLog) { q.clock.ms.Add(threeMonths) },
+		"before the first horizon": func(q *quotaLog) {
+			q.noHorizon.Store(true)
+			q.commit(func(*quota.Rules) error { return nil })
+			time.AfterFunc(100*time.Millisecond, func() { q.noHorizon.Store(false) })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				q := openQuotaLog(t, 1, nil)
+				synctest.Wait()
+				makeOld(q)
+				if outcome := q.holdMonth(1); outcome != Admitted {
+					t.Fatalf("the first hold got %v, want %v", outcome, Admitted)
+				}
+				time.Sleep(time.Second)
+				q.changeHold(quota.HoldChange{ID: quota.HoldID{1}, Cost: 1000})
+				if outcome := q.holdMonth(2); outcome != Refused {
+					t.Errorf("a hold of a used-up quota got %v, want %v", outcome, Refused)
+				}
+			})
+		})
+	}
+}
+
+func TestTakeHold_IsUndecidedWhileTheLogsTimeStaysOld(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		q := openQuotaLog(t, 1, nil)
+		synctest.Wait()
+		q.noHorizon.Store(true)
+		q.commit(func(*quota.Rules) error { return nil })
+		if outcome := q.holdMonth(1); outcome != Undecided {
+			t.Errorf("got %v, want %v", outcome, Undecided)
+		}
+	})
+}
+
+// holdMonth asks the first node to hold the whole of a monthly quota of 1000.
+func (q *quotaLog) holdMonth(id byte) Outcome {
+	l := q.followers[0]
+	outcome, err := l.quotas.TakeHold([]Charge{monthly(l, "a", 1000, 1000)}, make([]Verdict, 1), func(h *quota.Hold) (bool, error) {
+		return q.changeHold(quota.HoldChange{ID: quota.HoldID{id}, Open: h, TTL: 60_000}) == quota.Done, nil
+	})
+	if err != nil {
+		q.t.Error(err)
+	}
+	return outcome
+}
+
 func TestTake_SlotAndBalanceShareOneWait(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

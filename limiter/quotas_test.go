@@ -29,6 +29,7 @@ type quotaLog struct {
 	changes   []quota.Change
 	values    sync.Map
 	down      atomic.Bool // no Sync is applied
+	noHorizon atomic.Bool // the log's time is 0, as in a new cluster
 }
 
 func (q *quotaLog) Get(key []byte) []byte {
@@ -90,7 +91,11 @@ func (q *quotaLog) commit(command func(*quota.Rules) error) {
 	defer q.applying.Unlock()
 	q.changes = nil
 	rules := quota.Open(q, 0)
-	rules.Advance(q.clock.ms.Load(), q.clock.ms.Load())
+	horizon := q.clock.ms.Load()
+	if q.noHorizon.Load() {
+		horizon = 0
+	}
+	rules.Advance(q.clock.ms.Load(), horizon)
 	if err := errors.Join(command(rules), rules.Close()); err != nil {
 		q.t.Error(err)
 	}

@@ -86,6 +86,7 @@ type Node struct {
 	followedUntil atomic.Int64
 
 	draining, recount atomic.Bool
+	needsTime         atomic.Bool // a hold waits for a Sync, even an empty one, to move the log's time
 	accepting         atomic.Bool // the last Sync accepts offers
 
 	syncMu sync.Mutex // guards the fields of syncer

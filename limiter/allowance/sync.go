@@ -71,7 +71,8 @@ func (n *Node) Next(t rule.Instant) *quota.Sync {
 	leaseDue := n.announceLease(t, s)
 	offersDue := n.announceOffers(t, s)
 	hasContent := len(s.Items) > 0 || s.Recount || s.Counted != 0
-	due := first || hasContent || leaseDue || offersDue
+	timeDue := n.needsTime.Swap(false)
+	due := first || hasContent || leaseDue || offersDue || timeDue
 	if !due {
 		return nil
 	}

@@ -198,6 +198,7 @@ func (n *Node) DoubtMissing(id quota.ID) bool {
 
 // PlanHold returns a charge as the part of a quota.Hold, with the dates for the Unix millisecond at. If the node's state
 // has too few free units for it, busy is the refusal to give once the caller has waited long enough. Otherwise busy is zero.
+// If busy is Undecided, the part must not be proposed, and the caller may try again with a newer time of the log.
 func (n *Node) PlanHold(t rule.Instant, c *rule.Charge, at int64) (part quota.HoldPart, busy rule.Verdict) {
 	sh := n.shardOf(c.Quota)
 	sh.mu.Lock()
@@ -210,6 +211,14 @@ func (n *Node) PlanHold(t rule.Instant, c *rule.Charge, at int64) (part quota.Ho
 	part.Item = quota.Item{Limit: c.Rule.Limit, Need: c.Cost, Label: n.newLabel(t, c)}
 	e.describe(&part.Item, at)
 	part.Item.Bucket = c.Bucket // e may be temporary, and then has no bucket
+
+	// The log's time is old in a new or idle cluster. Dates move a record by one period at most, so the settlement would count in a
+	// period that has ended, and leave the whole limit to the present one.
+	if quota.HasPeriods(e.id) && e.parts().At(t.Millis) > part.Item.Dates.Part+1 {
+		n.needsTime.Store(true)
+		n.Wake()
+		return part, rule.Verdict{Outcome: rule.Undecided, Reason: rule.ReasonDraw, Limit: c.Rule.Limit, RetryAfter: 1}
+	}
 
 	// A hold in the log cannot use this node's allowance. So the record counts as it is, and not the node's view.
 	w := e.record.Tally(e.id, n.book.Load(), n.Off)
