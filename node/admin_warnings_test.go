@@ -294,6 +294,20 @@ func TestWarnings_RefusedEditsNeedMoreThanOneCustomerAfterASuccess(t *testing.T)
 	n.want(warning.EditRefused, "route chat", true)
 }
 
+// At an idle node, one sender can look exactly like a balancer, or like an upstream's fault.
+func TestWarnings_OneSenderGetsNoDangerousAdviceIntoTheStatus(t *testing.T) {
+	t.Parallel()
+	n := startWarnedNode(t)
+	for range 5 {
+		n.chat("/chat/strict", true, 422)
+	}
+	for i := range 3 {
+		n.send("GET /app", fmt.Sprint("X-Forwarded-For: 192.0.2.", i))
+	}
+	n.want(warning.EditRefused, "first send a valid stream yourself", true)
+	n.want(warning.UntrustedBalancer, "do not copy the address", true)
+}
+
 func TestWarnings_AnIssuerWithoutUsableKeys(t *testing.T) {
 	t.Parallel()
 	n := startWarnedNode(t)

@@ -45,14 +45,17 @@ var (
 	UntrustedBalancer = declare(Kind{
 		Code: "untrusted_balancer", Named: 3,
 		Log: "an internal address forwards all its requests for other clients, but is not a trusted proxy, so they share its limits",
-		Cure: "If that is your load balancer or proxy, add its address to trusted_proxies in each node.toml, and restart the nodes one by one. " +
-			"Trust no other sender, because it could then choose its address",
+		Cure: "Any sender in your network can cause this, so do not copy the address from this warning. " +
+			"If you run a proxy that writes X-Forwarded-For itself, add that proxy to trusted_proxies in each node.toml, and restart the nodes one by one. " +
+			"Trust nothing else, not even a NAT or a balancer that only passes TCP on: its clients could then choose their addresses " +
+			"(docs/operate/configure.md#behind-proxies)",
 		Status: "several clients came through {subjects} in the last ten minutes. That address is not in trusted_proxies, so they share its limits. {cure}",
 	})
 	EditRefused = declare(Kind{
 		Code: "edited_bodies_refused", ofSettings: true,
 		Log: "an upstream refuses the streams to which Sluice has added stream_options, and none succeeds",
-		Cure: "If the upstream's error names stream_options, write include_usage = false in the route. " +
+		Cure: "A customer's invalid requests can cause this too, so first send a valid stream yourself, through each node that warns. " +
+			"A success ends the warning. Only if your own stream is refused for its stream_options, write include_usage = false in the route. " +
 			"A stream that states no cost then pays only for its events, and nothing for its input (docs/sell/charges.md#ask-for-the-usage)",
 		Status: "the upstream {subjects} responds with 400 or 422 to the streams from {nodes}, and none succeeds. " +
 			"Sluice has added stream_options to their bodies, because of include_usage. {cure}",

@@ -647,7 +647,7 @@ groups:
         annotations:
           summary: "A balancer seems to be missing in trusted_proxies"
           description: "An internal address forwards all its requests for other clients, so they share its limits."
-          action: "sluice cluster status names the address. If it is your balancer, add it to trusted_proxies, and restart the nodes one by one."
+          action: "sluice cluster status names the address and the cure. Any sender in your network can cause this, so trust only a proxy of yours that writes X-Forwarded-For itself."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-load-balancer-gets-errors"
 
       - alert: SluiceEditedBodiesRefused

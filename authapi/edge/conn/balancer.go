@@ -12,7 +12,8 @@ import (
 
 // This file finds a balancer that is missing in the trusted proxies. Anybody can send a forwarding header, and an operator who trusts
 // a stranger lets it choose its address. So the header is not enough. The peer must have an internal address, all its requests must
-// name a client, and visitors must not reach the node directly.
+// name a client, and visitors must not reach the node directly. At an idle node, one sender can still meet all that, so the cure does not
+// rely on the peer's address.
 
 const (
 	// balancerClients is how many different clients a peer must name. So many direct visitors show that no balancer stands in between.
@@ -52,12 +53,22 @@ func (ac *Acceptor) WatchPeer(h *header.Request, cl *Client, now time.Time) {
 		if within(&b.visited, now, time.Second) {
 			return
 		}
-		enough := b.visitors.add(netip.IPv4Unspecified(), hashAddr(cl.peer), balancerClients, now) != ""
+		enough := b.visitors.add(netip.IPv4Unspecified(), hashAddr(siteOf(cl.peer)), balancerClients, now) != ""
 		if enough {
 			b.visited.Store(now.UnixNano())
 			ac.cfg.Warnings.EndAll(warning.UntrustedBalancer)
 		}
 	}
+}
+
+// siteOf returns one address for all public IPv6 addresses of a site. Otherwise one stranger could pose as several visitors, and hide
+// the warning.
+func siteOf(peer netip.Addr) netip.Addr {
+	const siteBits = 48
+	if peer.Is4() || isInternal(peer) {
+		return peer
+	}
+	return netip.PrefixFrom(peer, siteBits).Masked().Addr()
 }
 
 // namedClient returns the entry that the peer itself has added to a forwarding header, or nil.

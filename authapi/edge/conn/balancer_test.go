@@ -26,12 +26,16 @@ func TestWatchPeer_NoStrangerKeepsTheWarningOn(t *testing.T) {
 		senders []sender
 		want    string
 	}{
-		"a balancer":                        {[]sender{balancer}, "[10.0.0.5]"},
-		"a balancer and a direct monitor":   {[]sender{balancer, {"10.0.0.9", 0}}, "[10.0.0.5]"},
-		"a balancer and a stranger":         {[]sender{balancer, {"203.0.113.9", 0.5}}, "[10.0.0.5]"},
-		"a stranger alone":                  {[]sender{{"203.0.113.9", 1}}, "[]"},
-		"a flood through a balancer on TCP": {[]sender{{"10.0.0.5", 0.9}}, "[]"},
-		"a stranger among direct visitors":  {[]sender{balancer, {"10.0.0.7", 0}, {"10.0.0.8", 0}, {"203.0.113.9", 0}}, "[]"},
+		"a balancer":                      {[]sender{balancer}, "[10.0.0.5]"},
+		"a balancer and a direct monitor": {[]sender{balancer, {"10.0.0.9", 0}}, "[10.0.0.5]"},
+		"a balancer and a stranger":       {[]sender{balancer, {"203.0.113.9", 0.5}}, "[10.0.0.5]"},
+		"a balancer and a stranger with many addresses": {
+			[]sender{balancer, {"2001:db8:1::1", 0}, {"2001:db8:1::2", 0}, {"2001:db8:1:7::1", 0}}, "[10.0.0.5]",
+		},
+		"a stranger among visitors with IPv6": {[]sender{balancer, {"fd00::1", 0}, {"fd00::2", 0}, {"2001:db8:1::1", 0}}, "[]"},
+		"a stranger alone":                    {[]sender{{"203.0.113.9", 1}}, "[]"},
+		"a flood through a balancer on TCP":   {[]sender{{"10.0.0.5", 0.9}}, "[]"},
+		"a stranger among direct visitors":    {[]sender{balancer, {"10.0.0.7", 0}, {"10.0.0.8", 0}, {"203.0.113.9", 0}}, "[]"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for seed := range uint64(20) {
