@@ -92,6 +92,37 @@ func TestPeerTLS_WhoIsLetIn(t *testing.T) {
 	}
 }
 
+func TestPeerRefusals_AReusedAddressIsNoWarning(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct{ cluster, dialled string }{
+		"another node":    {"blue", "INFO"},
+		"another cluster": {"green", "WARN"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var acceptedLog, dialledLog lines
+			ln, err := net.Listen("tcp", "127.0.0.1:0")
+			if err != nil {
+				t.Fatal(err)
+			}
+			p := newPeerListener(ln, credentials(t, "secret", "blue", time.Now), "", acceptedLog.logger())
+			defer p.close()
+			resolve := func(string) (string, error) { return ln.Addr().String(), nil }
+			d := newDialer(credentials(t, "secret", tt.cluster, time.Now), resolve, nil, dialledLog.logger())
+			defer d.close()
+			if conn, err := d.dial(t.Context(), newNodeID(), protoRaft); err == nil {
+				conn.Close()
+				t.Fatal("the dial has succeeded, want a refusal")
+			}
+			dialledLog.wait(t, "level="+tt.dialled+` msg="peer not reached"`)
+			acceptedLog.wait(t, `level=INFO msg="peer connection refused"`)
+			if strings.Contains(dialledLog.String(), "cluster remove") {
+				t.Errorf("the log advises a removal: %s", &dialledLog)
+			}
+		})
+	}
+}
+
 // The server has to refuse by itself what a client that checks nothing presents.
 func TestPeerTLS_ServerRefuses(t *testing.T) {
 	t.Parallel()

@@ -9,13 +9,33 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
+	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
 	"sluice/cmd/sluice/internal/shell"
 )
+
+func TestKeyList_LimitZeroListsAll(t *testing.T) {
+	t.Parallel()
+	const keys = adminclient.MaxListed + 1
+	address := clitest.Listener(t, func(w http.ResponseWriter, r *http.Request) {
+		listed, _ := strconv.Atoi(r.FormValue("cursor"))
+		limit, _ := strconv.Atoi(r.FormValue("limit"))
+		page, next := min(limit, keys-listed), "null"
+		if listed+page < keys {
+			next = fmt.Sprintf(`"%d"`, listed+page)
+		}
+		fmt.Fprintf(w, `{"data":[%s],"next_cursor":%s}`, strings.TrimSuffix(strings.Repeat("{},", page), ","), next)
+	})
+	stdout, stderr, code := clitest.Run(t, nil, "key", "list", "--limit", "0", "--timeout", "1h", "--output", "json", "--admin", address)
+	if got := strings.Count(stdout, "\n"); code != cli.ExitDone || got != keys || stderr != "" {
+		t.Errorf("got the code %d, %d keys and %q, want success, %d keys and no message", code, got, stderr, keys)
+	}
+}
 
 func TestKeyCommands_CallTheAdminAPI(t *testing.T) {
 	t.Parallel()

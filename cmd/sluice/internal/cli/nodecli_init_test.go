@@ -52,6 +52,28 @@ func TestInit_WritesValidNodes(t *testing.T) {
 	}
 }
 
+func TestInit_RemindsAClusterOfTrustedProxies(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		flags, folder string
+		want          bool
+	}{
+		{"--nodes 10.0.0.1,10.0.0.2", "10.0.0.1", true},
+		{"--nodes 10.0.0.1,10.0.0.2 --trusted-proxies 10.0.0.10", "10.0.0.1", false},
+		{"", "", false},
+	} {
+		dir := t.TempDir()
+		stdout, stderr, code := clitest.Run(t, nil, append([]string{"init", "--dir", dir}, strings.Fields(tt.flags)...)...)
+		if got := strings.Contains(stdout, "needs --trusted-proxies"); code != cli.ExitDone || got != tt.want {
+			t.Errorf("%q: got the code %d and the reminder %t, want success and %t:\n%s%s", tt.flags, code, got, tt.want, stdout, stderr)
+		}
+		file, err := os.ReadFile(filepath.Join(dir, tt.folder, "node.toml"))
+		if got := strings.Contains(string(file), "# List your load balancers in trusted_proxies"); err != nil || got != tt.want {
+			t.Errorf("%q: got %v and the reminder %t in node.toml, want %t", tt.flags, err, got, tt.want)
+		}
+	}
+}
+
 func TestInit_RouteSuitsAnOrdinaryApplication(t *testing.T) {
 	t.Parallel()
 	for upstream, preserves := range map[string]bool{
