@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/limiter/longtest"
 )
 
@@ -279,10 +280,11 @@ func TestRunbook_Long(t *testing.T) {
 		needProgram(t, program)
 	}
 	t.Parallel()
-	// Only a node that serves a certificate has the metrics of all alerts.
-	certificates := t.TempDir()
+	// Only a node with a certificate and an issuer has the metrics of all alerts.
+	certificates, issuer := t.TempDir(), issuertest.Start(t, issuertest.Auth0)
 	selfSigned(t, certificates)
 	r := startRunbook(t, "SLUICE_GRPC__LISTEN=127.0.0.1:0",
+		fmt.Sprintf(`SLUICE_AUTH__ISSUERS=[{ issuer = %q, audience = %q }]`, issuer.Name, issuertest.Audience),
 		"SLUICE_GRPC__TLS_CERT="+filepath.Join(certificates, "tls.crt"), "SLUICE_GRPC__TLS_KEY="+filepath.Join(certificates, "tls.key"))
 	for _, part := range []struct {
 		name string
