@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"sluice/authapi/edge"
+	"sluice/authapi/edge/conn"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/price"
 	"sluice/authapi/warning"
@@ -35,7 +36,7 @@ type billing struct {
 	mu           sync.Mutex    // guards what follows
 	response     price.Answer  // its Body is nil unless it is being read
 	read         *price.Answer // response, once its body is closed
-	sized        bool          // the response has a Content-Length
+	buffered     bool          // see exchange.buffers
 	drained      int64         // bytes that were read after the client had gone
 	drain        *time.Timer   // runs once the client has gone
 	cancels      bool          // the response ends when the client goes
@@ -85,7 +86,9 @@ func (x *exchange) clientGone() (awaited bool) {
 			b.drain = time.AfterFunc(maxDrain, func() { x.cancel(errClientGone) })
 		}
 	}
-	if !awaited {
+	if awaited {
+		conn.Abandon(x.conn)
+	} else {
 		x.cancel(errClientGone)
 	}
 	return awaited
@@ -162,7 +165,7 @@ func (x *exchange) responded(c *edge.Call, out *outgoing, heldBack bool) {
 	if finders != nil && b.response.Body.DeclaresStream() {
 		a.length = -1 // only in chunks does the client get each event that it pays for: see delivered
 	}
-	b.sized = a.length >= 0
+	b.buffered = b.x.buffers(a.length)
 	b.cancels = x.route.Settings.CancelOnDisconnect && isEventStream(&a.header)
 	if b.cancels && b.drain != nil { // the client has left before the stream began
 		b.drain.Reset(0)
@@ -235,11 +238,14 @@ func (b *billing) stopReading(complete bool) policy.Ending {
 // writeBuffer is the size of the listener's buffer for responses. TestEndings_PayOnlyForBytesThatArrive fails if the two differ.
 const writeBuffer = 4 << 10
 
-// delivered returns how many bytes the client gets of the body, or would get if it had stayed. fasthttp sends a body with a
-// Content-Length in whole buffers, and drops the last one after an error. The caller holds b.mu.
+// buffers reports whether a body of this length leaves in whole buffers. fasthttp does that if there is a Content-Length, and drops the
+// last buffer after an error. A stream of HTTP/2 holds nothing back.
+func (x *exchange) buffers(length int64) bool { return length >= 0 && !conn.IsStream(x.conn) }
+
+// delivered returns how many bytes the client gets of the body, or would get if it had stayed. The caller holds b.mu.
 func (b *billing) delivered() int64 {
 	n := b.x.delivered.Load() + b.drained
-	if b.sized && !b.response.Complete {
+	if b.buffered && !b.response.Complete {
 		n -= n % writeBuffer
 	}
 	return n

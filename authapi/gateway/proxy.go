@@ -224,7 +224,7 @@ func (g *Gateway) copyResponse(c *edge.Call, x *exchange, a *response, fit fit) 
 	default:
 		// The body may come late or break off. A balancer that gets no header takes this node for dead.
 		out.ImmediateHeaderFlush = true
-		out.SetBodyStream(&relay{x.newDownload(c.HTTP, a.body), length >= 0}, int(max(length, -1)))
+		out.SetBodyStream(&relay{x.newDownload(c.HTTP, a.body), length}, int(max(length, -1)))
 		if length >= 0 && a.begun { // the first piece is there, so the header can leave with it
 			conn.Cork(x.conn)
 		}

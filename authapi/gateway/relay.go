@@ -26,7 +26,7 @@ type awaiter interface {
 // relay is a download that writes itself. It implements fasthttp.BodyWriterTo.
 type relay struct {
 	*downloadReader
-	sized bool // the client gets a Content-Length
+	length int64 // the Content-Length that the client gets; negative for none
 }
 
 // SupportsBodyWriteTo implements fasthttp.BodyWriterTo. If events are removed from a stream, fasthttp reads it.
@@ -41,7 +41,7 @@ func (r *relay) WriteTo(w io.Writer) (written int64, err error) {
 	for n := 0; err == nil; written += int64(n) {
 		size := pieceSize
 		// Only a body that flows, and has a known end, may wait with a buffer. That saves a copy and half of the reads.
-		if flows := r.sized && n >= writeBuffer; !flows {
+		if flows := r.length >= 0 && n >= writeBuffer; !flows {
 			r.awaitUpstream()
 			size = min(max(r.src.(awaiter).await(), 1), pieceSize)
 		}
@@ -68,7 +68,7 @@ func (r *relay) copyPiece(w io.Writer, size int, offset int64) (int, error) {
 		conn.Cork(r.x.conn)
 	}
 	whole := n
-	if r.sized && !errors.Is(readErr, io.EOF) { // billing.delivered relies on what stays in fasthttp's buffer
+	if r.x.buffers(r.length) && !errors.Is(readErr, io.EOF) { // billing.delivered relies on what stays in fasthttp's buffer
 		whole = max(n-int((offset+int64(n))%writeBuffer), 0)
 	}
 	for _, part := range [...][]byte{piece[:whole], piece[whole:n]} {

@@ -120,7 +120,7 @@ func (s *Shared) Open(w http.ResponseWriter, r *http.Request) *Stream {
 	s.served.Add(1)
 	s.attached.Add(1)
 	s.running++
-	return &Stream{shared: s, marks: s.marks, request: r, response: w, left: r.ContentLength}
+	return &Stream{shared: s, marks: s.marks, request: r, response: w, left: r.ContentLength, ends: make(chan bool, 1)}
 }
 
 // takePlace counts a stream under both bounds on connections, and reports whether there was room.

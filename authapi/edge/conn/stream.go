@@ -25,6 +25,7 @@ type Stream struct {
 	shared  *Shared
 	marks   uint64 // those of shared when the stream began
 	request *http.Request
+	ends    chan bool // see Ends
 
 	left    int64 // bytes of the request's body; negative if that is unknown. Only Read uses it.
 	bodyErr error // why the body has broken off; fill sets it before it closes the pipe
@@ -204,8 +205,26 @@ func (s *Stream) hungUp() bool {
 	return !s.expired && s.request.Context().Err() != nil
 }
 
-// Detach makes further writes fail, so that the server's handler can return. It waits for a running write, which ends
-// at once if the request's context has.
+// Ends tells the server's handler when to return, and whether the client has got the whole response.
+func (s *Stream) Ends() <-chan bool { return s.ends }
+
+// End lets the server's handler return. Only the first call counts.
+func (s *Stream) End(whole bool) {
+	select {
+	case s.ends <- whole:
+	default:
+	}
+}
+
+// Abandon says that the client gets nothing more, although the request goes on. A Stream then frees its place in its connection
+// for other callers. It still counts for its address.
+func Abandon(raw net.Conn) {
+	if s, ok := raw.(*Stream); ok {
+		s.End(false)
+	}
+}
+
+// Detach makes further writes fail, so that the server's handler can return. It waits for a running write.
 func (s *Stream) Detach() {
 	s.using.Lock()
 	defer s.using.Unlock()
@@ -269,6 +288,12 @@ func (*Stream) Handshake() error { return nil }
 
 // ConnectionState returns that of the shared connection.
 func (s *Stream) ConnectionState() tls.ConnectionState { return s.shared.tls.ConnectionState() }
+
+// IsStream reports whether raw is a Stream.
+func IsStream(raw net.Conn) bool {
+	_, ok := raw.(*Stream)
+	return ok
+}
 
 // Writers returns among how many responses the connection's speed would be divided if raw wrote now. Without HTTP/2, that is 1.
 func Writers(raw net.Conn) int {

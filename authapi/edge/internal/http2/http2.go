@@ -99,26 +99,23 @@ func (s *Server) Serve(raw net.Conn) error {
 	return nil
 }
 
-// serveStream is the handler of net/http. The request runs beside it, and may go on for its cost after the client has reset the stream.
-// In the handler, it would take one of the connection's places from other callers.
+// serveStream is the handler of net/http. It keeps its place while a request that the client has reset comes to its end, which bounds
+// rapid resets. The request runs beside it, so that it can go on for its cost without that place: see [conn.Abandon].
 func (s *Server) serveStream(shared *conn.Shared, w http.ResponseWriter, r *http.Request) {
 	defer r.Body.Close() // discards what has arrived
+	if r.Context().Err() != nil {
+		return
+	}
 	stream := shared.Open(w, r)
 	if stream == nil {
 		panic(http.ErrAbortHandler)
 	}
 	defer stream.Detach()
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Time{}) // the stream has its own; every HTTP/2 response supports it
-	whole := make(chan bool, 1)
-	go func() { whole <- s.run(stream, r) }()
-	select {
-	case ok := <-whole:
-		if ok {
-			return
-		}
-	case <-r.Context().Done():
+	go func() { stream.End(s.run(stream, r)) }()
+	if whole := <-stream.Ends(); !whole {
+		panic(http.ErrAbortHandler) // resets the stream, so that the client does not take a part of the response for the whole
 	}
-	panic(http.ErrAbortHandler) // resets the stream, so that the client does not take a part of the response for the whole
 }
 
 var contexts = sync.Pool{New: func() any { return new(fasthttp.RequestCtx) }}
