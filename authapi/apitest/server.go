@@ -67,6 +67,9 @@ func Start(t *testing.T, change func(*authapi.Config)) *API {
 	if cfg.Limits == authapi.Limits(limits) && needsLog(&cfg.Limit) {
 		UseLog(t, &cfg)
 	}
+	if Bridged(t) {
+		HTTPS(&cfg)
+	}
 	srv, err := authapi.New(cfg)
 	if err != nil {
 		t.Fatalf("New: %v", err)
@@ -98,7 +101,11 @@ func Start(t *testing.T, change func(*authapi.Config)) *API {
 		}
 	})
 	awaitIssuers(t, srv)
-	return &API{T: t, Server: srv, Cluster: cluster, Limits: limits, Clock: clock, now: now, limits: cfg.Limits, Addr: ln.Addr().String(),
+	address := ln.Addr().String()
+	if Bridged(t) {
+		address = startBridge(t, address)
+	}
+	return &API{T: t, Server: srv, Cluster: cluster, Limits: limits, Clock: clock, now: now, limits: cfg.Limits, Addr: address,
 		Client: &http.Client{Transport: transport, Timeout: Timeout,
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}}
 }

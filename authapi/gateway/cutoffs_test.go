@@ -100,6 +100,9 @@ func TestCutoffs_NameTheirSetting(t *testing.T) {
 		{`routes.x.max_websockets = 1`, "GET /x/socket", upgrade, true, func(_ *config, r *route) { r.MaxWebSockets = 1 }},
 		{`routes.x.max_requests = 1`, "GET /x/events", "\r\n", true, func(_ *config, r *route) { r.MaxRequests = 1 }},
 	} {
+		if tt.request == "GET /x/socket" && apitest.Bridged(t) {
+			continue // a WebSocket has its own HTTP/1.1 connection
+		}
 		// The other cases have no timeout that a stall could overtake, and need the buffers of real sockets.
 		timed := tt.request != "GET /x/socket" && !strings.Contains(tt.setting, "max_answer_bytes")
 		t.Run(tt.request+" "+tt.setting, apitest.BubbledIf(timed, func(t *testing.T) {

@@ -220,7 +220,7 @@ func TestExchange_EarlyResponse(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if b, err := io.ReadAll(resp.Body); resp.StatusCode != 403 || string(b) != "no" || err != nil || !resp.Close {
+	if b, err := io.ReadAll(resp.Body); resp.StatusCode != 403 || string(b) != "no" || err != nil || resp.Close == apitest.Bridged(t) {
 		t.Errorf("%d %q, %v, closing %v", resp.StatusCode, b, err, resp.Close)
 	}
 	if _, err := io.Copy(io.Discard, conn); err != nil {

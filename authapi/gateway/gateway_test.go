@@ -448,7 +448,7 @@ func TestGateway_ClientGoesAway(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		io.WriteString(conn, "POST /api/v1/events HTTP/1.1\r\nHost: a\r\n"+framing+"\r\n\r\n2000\r\n"+strings.Repeat("x", 20000))
+		io.WriteString(conn, "POST /api/v1/events HTTP/1.1\r\nHost: a\r\n"+framing+"\r\n\r\n8000\r\n"+strings.Repeat("x", 20000))
 		select {
 		case <-arrived: // if the client went earlier, the gateway might never call the upstream
 		case <-time.After(apitest.Timeout):
