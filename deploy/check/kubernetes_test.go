@@ -236,19 +236,19 @@ func TestKubernetes(t *testing.T) {
 	}
 }
 
-// TestChart_Manual runs the manual's command with the changelog's flags, without a Kubernetes cluster.
+// TestChart_Manual runs the manual's command with the flags for taking over an older installation, without a Kubernetes cluster.
 func TestChart_Manual(t *testing.T) {
 	page, err := os.ReadFile("../../docs/operate/install.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	changes, err := os.ReadFile("../../CHANGELOG.md")
+	older, err := os.ReadFile("../../docs/reference/older-versions.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := regexp.MustCompile("(?s)```yaml\n(.*?)```.*\nhelm install (.*?)\n.*`helm install (--take-ownership.*?)`").FindStringSubmatch(string(page) + string(changes))
+	m := regexp.MustCompile("(?s)```yaml\n(.*?)```.*\nhelm install (.*?)\n.*`helm install (--take-ownership.*?)`").FindStringSubmatch(string(page) + string(older))
 	if m == nil {
-		t.Fatal("the page does not say how to install the chart, or the changelog how to take over")
+		t.Fatal("the manual does not say how to install the chart, or how to take over an older installation")
 	}
 	helm := exec.Command("helm", strings.Fields("template "+strings.Replace(m[2], "values.yaml", "-", 1)+" "+m[3])...)
 	helm.Dir, helm.Stdin = "../..", strings.NewReader(m[1])

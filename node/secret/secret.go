@@ -69,9 +69,9 @@ func Material(name, text string) ([]byte, error) {
 	case generated && !strings.Contains(encoded, secretPrefix) && !strings.ContainsAny(encoded, " \t\r\n"):
 		return nil, fmt.Errorf("%s: %w: it begins like a generated secret but is cut or mistyped", name, ErrWeakSecret)
 	case Quoted(text):
-		return nil, fmt.Errorf("%s: there are quotes around the secret: take them out (a cluster that runs with them: CHANGELOG.md)", name)
+		return nil, fmt.Errorf("%s: there are quotes around the secret: take them out (a cluster that runs with them: docs/reference/older-versions.md#secrets-with-other-text)", name)
 	case strings.Contains(strings.ToLower(text), secretPrefix), strings.LastIndex(text, textPrefix) > 0, Labelled.MatchString(text):
-		return nil, fmt.Errorf("%s: there is other text around the secret, such as quotes, a name or a comment: keep the secret alone (a cluster that runs with the whole: CHANGELOG.md)", name)
+		return nil, fmt.Errorf("%s: there is other text around the secret, such as quotes, a name or a comment: keep the secret alone (a cluster that runs with the whole: docs/reference/older-versions.md#secrets-with-other-text)", name)
 	}
 	if encoded, ok := strings.CutPrefix(text, textPrefix); ok {
 		if raw, err = base64.RawURLEncoding.DecodeString(encoded); err != nil {
