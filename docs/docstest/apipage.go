@@ -60,7 +60,7 @@ func (r *apiReference) pages() map[string]string {
 	for _, name := range r.linked {
 		for _, kind := range []string{"request", "response"} {
 			rows := r.fieldRows(r.doc.At("components", "schemas", name), kind)
-			r.tables = append(r.tables, fieldTable{Link(name, objectsPage, name), kind, rows})
+			r.tables = append(r.tables, fieldTable{r.objectLink(name), kind, rows})
 		}
 	}
 	pages, calls := map[string]string{}, r.callsByTag()

@@ -118,7 +118,7 @@ func (r *apiReference) typeOf(schema Object) string {
 		if !slices.Contains(r.linked, name) {
 			r.linked = append(r.linked, name)
 		}
-		return Link(name, objectsPage, name)
+		return r.objectLink(name)
 	}
 	var choices []string
 	for _, part := range slices.Concat(schema.List("oneOf"), schema.List("anyOf"), schema.List("allOf")) {
@@ -147,12 +147,21 @@ func (r *apiReference) typeOf(schema Object) string {
 	return text
 }
 
+// title returns the name that the manual gives a schema.
+func (r *apiReference) title(schema string) string {
+	return cmp.Or(r.doc.At("components", "schemas", schema).Text("title"), schema)
+}
+
+func (r *apiReference) objectLink(schema string) string {
+	return Link(r.title(schema), objectsPage, r.title(schema))
+}
+
 func (r *apiReference) objects() string {
 	var sections []string
 	for len(sections) < len(r.linked) { // a section may link further schemas
 		name := r.linked[len(sections)]
 		schema := r.doc.At("components", "schemas", name)
-		sections = append(sections, strings.TrimSpace("## "+name+"\n\n"+Prose(schema.Text("description")))+"\n\n"+
+		sections = append(sections, strings.TrimSpace("## "+r.title(name)+"\n\n"+Prose(schema.Text("description")))+"\n\n"+
 			Table(r.fields("", schema, true), "field", "type", "description"))
 	}
 	slices.Sort(sections)

@@ -49,6 +49,7 @@ func TestCalls_AsDocumented(t *testing.T) {
 		t.Errorf("reference/calls.json describes calls that do not exist: %q", calls.Names())
 	}
 	docstest.CheckFile(t, "openapi.json", docstest.JSON(t, doc))
+	s.addTitles(docstest.ReadJSON(t, "reference/objects.json"))
 	docstest.CheckAPI(t, "../../docs/reference/admin-api", doc)
 }
 

@@ -23,6 +23,8 @@ type schemas struct {
 	public object // the document of the public API
 	texts  object // reference/fields.json
 	named  object // the schemas that others refer to
+
+	foreign []string // the names of those whose Go types are in other packages
 }
 
 // jsonFields returns the fields that a struct declares itself by their names in JSON, and the structs that it embeds.
@@ -141,8 +143,34 @@ func (s *schemas) of(typ reflect.Type) object {
 	if s.named[name] == nil {
 		s.named[name] = object{} // ends a recursion
 		s.named[name] = s.body(typ)
+		if strings.Contains(typeName(typ), ".") {
+			s.foreign = append(s.foreign, name)
+		}
 	}
 	return object{"$ref": path.Join("#/components/schemas", name)}
+}
+
+// addTitles gives the schemas the names that the manual shows, which have no Go package in them. The served document must not get
+// these titles, because some generators would rename their clients' types.
+func (s *schemas) addTitles(titles object) {
+	for _, name := range s.foreign {
+		if titles.Text(name) == "" {
+			s.t.Errorf("reference/objects.json has no name for %s", name)
+		}
+	}
+	for _, name := range titles.Names() {
+		if !slices.Contains(s.foreign, name) {
+			s.t.Errorf("reference/objects.json names %s, which is not a schema from another package", name)
+		}
+	}
+	taken := map[string]bool{}
+	for _, name := range s.named.Names() {
+		title := cmp.Or(titles.Text(name), name)
+		if taken[title] {
+			s.t.Errorf("two objects have the name %s", title)
+		}
+		s.named.At(name)["title"], taken[title] = title, true
+	}
 }
 
 func camel(text string) (name string) {
