@@ -24,11 +24,7 @@ func packageTree(t *testing.T) (listed, expanded map[string]bool) {
 			continue
 		}
 		expanded[top] = true
-		names := strings.Fields(strings.ReplaceAll(column, "*", ""))
-		for _, name := range names {
-			if strings.HasPrefix(name, "/") {
-				name = names[0] + name
-			}
+		for name := range strings.FieldsSeq(strings.ReplaceAll(column, ",", " ")) {
 			listed[path.Join(top, name)] = true
 		}
 	}
