@@ -42,6 +42,18 @@ func TestRunbook_HasEveryAlert(t *testing.T) {
 	}
 }
 
+// The system tests run the example in effects.md, so the README's excerpt is real output too.
+func TestREADME_PreviewIsFromTheManual(t *testing.T) {
+	t.Parallel()
+	const page = "docs/reference/effects.md"
+	texts := allTexts(t)
+	_, rest, _ := strings.Cut(texts["README.md"], "```text\n")
+	excerpt, _, _ := strings.Cut(rest, "```")
+	if excerpt == "" || !strings.Contains(texts[page], excerpt) {
+		t.Errorf("%s lacks the README's preview:\n%s", page, excerpt)
+	}
+}
+
 // Each HAProxy in the manual and in deploy prefers fresh nodes, and falls back to the others.
 func TestBalancers_HaveBothChecks(t *testing.T) {
 	checks, found := regexp.MustCompile(`httpchk GET (/readyz\S*)|use_backend (sluice_stale)`), 0

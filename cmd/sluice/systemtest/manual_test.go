@@ -24,6 +24,7 @@ type claim struct {
 var claims = []claim{
 	{"README.md", "", ".ci/run", 1},
 	{"README.md", "sh", "deploy/check/installed", 1},
+	{"README.md", "text", "cmd/sluice/docs_test.go", 1},
 	{"docs/protect/from-code.md", "python", "cmd/sluice/systemtest/check_test.go", 1},
 	{"docs/protect/from-code.md", "go", "deploy/clients/go/manual_test.go", 0},
 	{"docs/protect/from-code.md", "sh", "deploy/clients/go/manual_test.go", 1},
