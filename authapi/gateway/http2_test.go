@@ -34,6 +34,13 @@ type site struct {
 	running  atomic.Int64  // requests at the upstream
 	released chan struct{} // ends /held and /events
 	log      logText
+	from     string // the address in the PROXY header of new connections; "" for no header
+}
+
+func (s *site) introduce(c net.Conn) {
+	if s.from != "" {
+		fmt.Fprintf(c, "PROXY TCP4 %s 127.0.0.1 4711 443\r\n", s.from)
+	}
 }
 
 const (
@@ -104,6 +111,7 @@ type client struct {
 func (s *site) connect(window int) *client {
 	c := &client{s: s, line: &line{ended: s.T.Context().Done()}}
 	c.ClientConn = apitest.DialHTTP2(s.T, s.Addr, window, func(raw net.Conn) net.Conn {
+		s.introduce(raw)
 		c.line.Conn = raw
 		return c.line
 	})
@@ -305,11 +313,12 @@ func TestHTTP2_ASteadyReaderDoesNotPause_Long(t *testing.T) {
 	s := newSite(t, func(c *authapi.Config, r *authapi.Route) { c.WriteTimeout, r.IdleTimeout = time.Second, 4*time.Second })
 	c := s.connect(1 << 30)
 	c.line.rate.Store(100_000)
-	body := c.open("100000000", s.key)
-	if n, err := io.CopyN(io.Discard, body, 1_000_000); err != nil || s.running.Load() != 1 {
-		t.Errorf("a steady reader was cut after %d bytes: %v", n, err)
+	body := c.open("30000000", s.key)
+	_, slowErr := io.CopyN(io.Discard, body, 1_000_000)
+	c.line.rate.Store(0) // a reset would wait behind the socket's buffers
+	if _, err := io.Copy(io.Discard, body); slowErr != nil || err != nil {
+		t.Errorf("a steady reader was cut: %v", cmp.Or(slowErr, err))
 	}
-	c.line.rate.Store(0)
 }
 
 func TestHTTP2_StreamsShareTheLowestSpeed(t *testing.T) {
@@ -480,6 +489,7 @@ func (s *site) connectFrames(settings ...http2.Setting) *frames {
 	}
 	s.T.Cleanup(func() { raw.Close() })
 	raw.SetDeadline(time.Now().Add(apitest.Timeout))
+	s.introduce(raw)
 	secure := tls.Client(raw, apitest.ClientTLS())
 	c := &frames{Framer: http2.NewFramer(secure, secure), t: s.T, socket: raw}
 	c.ReadMetaHeaders = hpack.NewDecoder(4096, nil)
@@ -586,7 +596,8 @@ func TestHTTP2_NoResponseWaitsForAWindowForEver(t *testing.T) {
 
 func TestHTTP2_AFloodLeavesMemoryBounded_Long(t *testing.T) {
 	longtest.Skip(t)
-	const flooding, most = 5 * time.Second, 128 << 20
+	// An address has 1,024 streams. The upstream's memory for each counts here too.
+	const flooding, most = 5 * time.Second, 1024 * 256 << 10
 	inUse := func() int64 {
 		var m runtime.MemStats
 		runtime.GC()
@@ -595,8 +606,10 @@ func TestHTTP2_AFloodLeavesMemoryBounded_Long(t *testing.T) {
 	}
 	for name, resets := range map[string]bool{"resets at once": true, "never reads": false} {
 		t.Run(name, func(t *testing.T) {
-			s := newSite(t, func(c *authapi.Config, _ *authapi.Route) { c.MaxConnsPerIP = 1 << 14 }) // both clients have one address
+			s := newSite(t, func(c *authapi.Config, _ *authapi.Route) { apitest.TrustLoopback(c); c.ProxyProtocol = true })
+			s.from = "203.0.113.1"
 			other, before, end := s.connect(smallWindow), inUse(), time.Now().Add(flooding)
+			s.from = "203.0.113.2"
 			var sent atomic.Int64
 			var flood sync.WaitGroup
 			flood.Go(func() {
