@@ -56,7 +56,7 @@ const statusClosed = 444
 func (e *Edge) NoteTooManyConnections(addr netip.Addr) {
 	e.refused.Add(&refusal.Note{
 		At: e.clock().UnixMilli(), Status: statusClosed, Address: addr, IPv6Prefix: e.Live().IPv6Prefix(),
-		Detail:  "the connection was closed, because the address has too many",
+		Detail:  "the connection or HTTP/2 stream was closed, because the address has too many",
 		Setting: web.NewSetting("http.max_connections_per_address", e.cfg.HTTP.MaxConnsPerIP),
 	})
 }

@@ -136,7 +136,7 @@ var metrics = []metric{
 	{"sluice_http_connections", kindGauge, "Connections to the public listener.", one(func(s *scrape) float64 {
 		return float64(s.API.Connections().Open)
 	})},
-	{"sluice_http_connections_refused_total", kindCounter, "Connections closed because their address had too many.", one(func(s *scrape) float64 {
+	{"sluice_http_connections_refused_total", kindCounter, "Connections closed because their address had too many, and HTTP/2 streams reset because their address or the node had too many.", one(func(s *scrape) float64 {
 		return float64(s.API.Connections().Refused)
 	})},
 	{"sluice_http_certificate_expiry_timestamp_seconds", kindGauge, "When the certificate in http.tls_cert expires, in Unix time; 0 if the node does not serve one.", one(func(s *scrape) float64 {
