@@ -4,11 +4,14 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"net"
 	"os"
 	"path/filepath"
+	"time"
 
+	"sluice/bench"
 	"sluice/bench/internal/local"
 )
 
@@ -40,6 +43,11 @@ func (p *plan) httpsRows() (rows []row) {
 		add("Caddy", load.toCaddy, caddyProxy)
 		if p.earlier != "" {
 			add("earlier", 0, sluiceProxy(p.earlier))
+			// The client still speaks HTTP/1.1, so this row shows what the setting alone costs.
+			rows = append(rows, row{
+				Name: group + " with http.http2 to earlier", group: group, referenceName: "earlier", subjectName: "subject with http.http2",
+				reference: load.transfer.through(sluiceProxy(p.earlier)), subject: load.transfer.through(sluiceProxy(p.sluice, withHTTP2)),
+			})
 		}
 	}
 	return rows
@@ -52,9 +60,12 @@ type site struct {
 	certificate string // the path of the certificate with its key
 	upstream    string
 	client      *tls.Config
+	http2       bool // the proxy must offer HTTP/2
+	inFlight    int  // requests of the load, and so the connections that the proxy must keep to the application
 
 	address string // of the proxy
 	admin   string // "" unless the proxy is Sluice
+	program string // the same
 	key     string
 }
 
@@ -62,7 +73,10 @@ type site struct {
 type proxy func(ctx context.Context, p *plan, s *site) error
 
 func startSite(ctx context.Context, p *plan, dir string, t transfer, start proxy) (*site, error) {
-	s := &site{server: new(server), dir: dir, certificate: filepath.Join(dir, "tls.pem"), key: madeUp(1)[0]}
+	s := &site{server: new(server), dir: dir, certificate: filepath.Join(dir, "tls.pem"), key: madeUp(1)[0], http2: t.http2, inFlight: p.concurrency}
+	if t.http2 {
+		s.inFlight = http2Requests
+	}
 	if err := writeCertificate(s.certificate); err != nil {
 		return nil, err
 	}
@@ -103,8 +117,42 @@ func (t transfer) through(start proxy) starter {
 		if err != nil {
 			return nil, err
 		}
-		return s.withLoop(ctx, p, s.loop(t), 4*p.concurrency) // the first requests open the connections to the application
+		// The first requests open the connections to the application.
+		if _, err := s.withLoop(ctx, p, s.loop(t), 4*p.concurrency); err != nil {
+			return nil, err
+		}
+		s.profileTurns(p)
+		return s.server, nil
 	}
+}
+
+// longestProfile is below the timeout of local.ReadAdmin.
+const longestProfile = 8 * time.Second
+
+// profileTurns makes each turn write a CPU profile, if the plan asks for profiles and the proxy is the measured binary.
+func (s *site) profileTurns(p *plan) {
+	if p.profiles == "" || s.program != p.sluice {
+		return
+	}
+	load := s.load
+	s.load = func(ctx context.Context) (bench.PeerRound, error) {
+		saved := make(chan error, 1)
+		go func() { saved <- s.saveProfile(ctx, p) }()
+		round, err := load(ctx)
+		return round, errors.Join(err, <-saved)
+	}
+}
+
+func (s *site) saveProfile(ctx context.Context, p *plan) error {
+	profile, err := local.ReadAdmin(ctx, s.admin, fmt.Sprint("/debug/pprof/profile?seconds=", int(p.duration.Seconds())))
+	if err != nil {
+		return fmt.Errorf("-profiles: %w", err)
+	}
+	name := filepath.Join(p.profiles, time.Now().Format("20060102-150405.000")+".pprof")
+	if err := errors.Join(os.MkdirAll(p.profiles, 0o755), os.WriteFile(name, profile, 0o644)); err != nil {
+		return fmt.Errorf("-profiles: %w", err)
+	}
+	return nil
 }
 
 // run starts the proxy's program, and waits until it listens.
@@ -124,8 +172,11 @@ func sluiceProxy(program string, settings ...string) proxy {
 		if err != nil {
 			return err
 		}
-		s.address, s.admin = node.address, node.admin
+		s.address, s.admin, s.program = node.address, node.admin, program
 		variables := append(node.variables(), "SLUICE_HTTP__TLS_CERT="+s.certificate, "SLUICE_HTTP__TLS_KEY="+s.certificate, "SLUICE_HTTP__DRAIN_DELAY=0s")
+		if s.http2 {
+			variables = append(variables, withHTTP2)
+		}
 		if err := s.run(ctx, program, append(variables, settings...), "node", "--config", node.config); err != nil {
 			return err
 		}
@@ -159,13 +210,17 @@ const (
     }`
 )
 
-func nginxProxy(ctx context.Context, p *plan, s *site) error {
+func nginxProxy(ctx context.Context, _ *plan, s *site) error {
 	port, err := local.FreePort(1)
 	if err != nil {
 		return err
 	}
 	s.address = local.Address(port)
-	n, err := local.StartNginx(ctx, s.dir, fmt.Sprintf(nginxApplication, s.upstream, p.concurrency), fmt.Sprintf(nginxSite, s.address, s.certificate))
+	listen := s.address
+	if s.http2 {
+		listen += " http2"
+	}
+	n, err := local.StartNginx(ctx, s.dir, fmt.Sprintf(nginxApplication, s.upstream, s.inFlight), fmt.Sprintf(nginxSite, listen, s.certificate))
 	if err != nil {
 		return err
 	}
@@ -177,12 +232,12 @@ const caddyfile = `{
 	admin off
 	auto_https off
 	servers {
-		protocols h1
+		protocols %s
 	}
 }
 https://%s {
 	bind 127.0.0.1
-	tls %q %[2]q
+	tls %q %[3]q
 	reverse_proxy %s {
 		transport http {
 			keepalive_idle_conns_per_host %d
@@ -191,7 +246,7 @@ https://%s {
 }
 `
 
-func caddyProxy(ctx context.Context, p *plan, s *site) error {
+func caddyProxy(ctx context.Context, _ *plan, s *site) error {
 	program, err := local.Find("caddy", "caddy")
 	if err != nil {
 		return err
@@ -202,7 +257,11 @@ func caddyProxy(ctx context.Context, p *plan, s *site) error {
 	}
 	s.address = local.Address(port)
 	file := filepath.Join(s.dir, "Caddyfile")
-	text := fmt.Appendf(nil, caddyfile, net.JoinHostPort(certifiedHost, fmt.Sprint(port)), s.certificate, s.upstream, p.concurrency)
+	protocols := "h1"
+	if s.http2 {
+		protocols += " h2"
+	}
+	text := fmt.Appendf(nil, caddyfile, protocols, net.JoinHostPort(certifiedHost, fmt.Sprint(port)), s.certificate, s.upstream, s.inFlight)
 	if err := os.WriteFile(file, text, 0o644); err != nil {
 		return fmt.Errorf("write its configuration: %w", err)
 	}

@@ -38,7 +38,7 @@ func measureTable(t *testing.T, want int, args ...string) []row {
 }
 
 func TestHTTPS_EveryProxyCarriesEveryLoad(t *testing.T) {
-	for _, r := range measureTable(t, 7*2+1, "-only", "HTTPS.*(nginx|Caddy|upload)", "-earlier", built, "-duration", "200ms") {
+	for _, r := range measureTable(t, 7*2+2, "-only", "HTTPS.*(nginx|Caddy|upload)", "-earlier", built, "-duration", "200ms") {
 		reference, subject := r.Reference.Rounds[0].Admitted, r.Subject.Rounds[0].Admitted
 		if min(reference, subject) == 0 {
 			t.Errorf("%s: got %d and %d responses, want some of both", r.Name, reference, subject)

@@ -78,8 +78,11 @@ type plan struct {
 	// Of the rows "limits by owner": how many owners there are, and their limits as local.ParseLimits reads them.
 	owners      int
 	ownerLimits string
-	// Of the rows "HTTPS" and "memory": another binary of Sluice to compare with, or "".
-	earlier string
+	// Of the rows "HTTPS", "HTTP/2", "memory" and "two builds": another binary of Sluice to compare with, or "".
+	earlier         string
+	earlierHasHTTP2 bool
+	// Of the rows "HTTPS" and "HTTP/2": the directory for CPU profiles, or "".
+	profiles string
 	// Of the rows "memory": the idle connections.
 	connections int
 	// Of the rows "tokens": how many tokens are in use.
@@ -116,7 +119,8 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 	flags.StringVar(&p.html, "html", "", "file to write the report into as a page as well")
 	flags.BoolVar(&p.whole, "table", false, "measure every row of the table of promises and print its ratios")
 	only := flags.String("only", "", "rows of -table whose names match this regular expression")
-	flags.StringVar(&p.earlier, "earlier", "", "an earlier sluice binary, which takes turns in the rows \"HTTPS\" and \"memory\" of -table")
+	flags.StringVar(&p.earlier, "earlier", "", "an earlier sluice binary, which takes turns in the rows \"HTTPS\", \"HTTP/2\", \"memory\" and \"two builds\" of -table")
+	flags.StringVar(&p.profiles, "profiles", "", "directory that gets a CPU profile of each turn of -sluice in the rows \"HTTPS\" and \"HTTP/2\" of -table")
 	flags.IntVar(&p.connections, "connections", maxConnections, "idle connections in the rows \"memory\" of -table; there are a tenth as many streams")
 	flags.IntVar(&p.addresses, "addresses", 1_000_000, "addresses of the flood of -table")
 	flags.IntVar(&p.manyKeys, "many-keys", 300_000, "keys in use in the rows \"many keys\" of -table")
@@ -144,7 +148,7 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 			return wrong("-table: cannot be used with -%s", name)
 		}
 	}
-	forTable := []string{"only", "earlier", "connections", "addresses", "many-keys", "owners", "owner-limits", "rate", "client-limit", "gubernator-program"}
+	forTable := []string{"only", "earlier", "profiles", "connections", "addresses", "many-keys", "owners", "owner-limits", "rate", "client-limit", "gubernator-program"}
 	if !p.whole && slices.ContainsFunc(forTable, func(name string) bool { return set[name] }) {
 		return wrong("-%s are for -table", strings.Join(forTable, ", -"))
 	}
@@ -159,6 +163,9 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 	}
 	if p.store && p.baseline == "" {
 		return wrong("-store needs -baseline")
+	}
+	if p.profiles != "" && (p.duration < time.Second || p.duration > longestProfile || p.warmup > 0) {
+		return wrong("-profiles: want -warmup 0s, and a -duration of 1s to %v", longestProfile)
 	}
 	if p.connections < 10 || p.connections > maxConnections {
 		return wrong("-connections: want 10 to %d, not %d", maxConnections, p.connections)

@@ -24,7 +24,7 @@ const maxConnections = 10_000
 
 // memory measures a node whose HTTPS connections have each carried a large response, and are now silent.
 type memory struct {
-	Connections int           `json:"connections"`
+	Connections int           `json:"connections"` // or streams of HTTP/2
 	Subject     []memoryRound `json:"subject"`
 	Earlier     []memoryRound `json:"earlier,omitempty"`
 
@@ -45,9 +45,12 @@ type footprint struct {
 func (p *plan) memoryRows() []row {
 	stream := chunked(eventsType, 16, 16*kib)
 	stream.writes = stream.writes[:len(stream.writes)-1] // it never ends
+	multiplexed := stream
+	multiplexed.http2 = true
 	return []row{
 		{Name: "memory, idle connections", Memory: &memory{Connections: p.connections, transfer: download(256 * kib)}},
 		{Name: "memory, quiet streams", Memory: &memory{Connections: p.connections / 10, transfer: stream}},
+		{Name: "memory, quiet HTTP/2 streams", Memory: &memory{Connections: p.connections / 10, transfer: multiplexed}},
 	}
 }
 
@@ -61,7 +64,7 @@ func (p *plan) measureMemory(ctx context.Context, r *row, home string) error {
 			return err
 		}
 		m.Subject = append(m.Subject, measured)
-		if p.earlier == "" {
+		if p.earlier == "" || m.transfer.http2 && !p.earlierHasHTTP2 {
 			continue
 		}
 		measured, err = m.measure(ctx, p, p.earlier, home)
@@ -95,10 +98,14 @@ func (m *memory) measure(ctx context.Context, p *plan, program, dir string) (rou
 	defer watching.Wait()
 	defer fail(nil)
 	var opened atomic.Int64
+	open := s.openSilent
+	if m.transfer.http2 {
+		open = (&multiplexer{site: s}).openSilent
+	}
 	for range p.concurrency {
 		opening.Go(func() {
 			for opened.Add(1) <= int64(m.Connections) {
-				conn, err := s.openSilent(ctx, m.transfer)
+				conn, err := open(ctx, m.transfer)
 				if err != nil {
 					fail(err)
 					return
@@ -118,8 +125,57 @@ func (m *memory) measure(ctx context.Context, p *plan, program, dir string) (rou
 	return round, err
 }
 
+// multiplexer opens streams of HTTP/2, http2Streams on each connection. It is safe for concurrent use.
+type multiplexer struct {
+	site *site
+
+	mu     sync.Mutex
+	latest *http.ClientConn
+	opened int // streams
+}
+
+// connection returns the connection for one more stream. It stays open until ctx ends.
+func (m *multiplexer) connection(ctx context.Context) (*http.ClientConn, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.opened%http2Streams == 0 {
+		transport := &http.Transport{TLSClientConfig: m.site.client.Clone(), TLSHandshakeTimeout: time.Minute, Protocols: new(http.Protocols)}
+		transport.Protocols.SetHTTP2(true)
+		conn, err := transport.NewClientConn(ctx, "https", m.site.address)
+		if err != nil {
+			return nil, err
+		}
+		context.AfterFunc(ctx, func() { conn.Close() })
+		m.latest = conn
+	}
+	m.opened++
+	return m.latest, nil
+}
+
+// openSilent makes the download on a new stream, which stays open until ctx ends.
+func (m *multiplexer) openSilent(ctx context.Context, t transfer) (io.Reader, error) {
+	conn, err := m.connection(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer time.AfterFunc(time.Minute, func() { conn.Close() }).Stop()
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+certifiedHost+"/orders", nil)
+	if err != nil {
+		return nil, err
+	}
+	request.Header.Set("X-API-Key", m.site.key)
+	response, err := conn.RoundTrip(request) //nolint:bodyclose // it ends with its connection
+	if err != nil {
+		return nil, err
+	}
+	if response.ProtoMajor != 2 {
+		return nil, fmt.Errorf("got %s, want HTTP/2", response.Proto)
+	}
+	return response.Body, t.receive(response)
+}
+
 // openSilent makes the transfer on a new connection, which stays open until ctx ends.
-func (s *site) openSilent(ctx context.Context, t transfer) (net.Conn, error) {
+func (s *site) openSilent(ctx context.Context, t transfer) (io.Reader, error) {
 	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: time.Minute}, Config: s.client}
 	conn, err := dialer.DialContext(ctx, "tcp", s.address)
 	if err != nil {
@@ -134,14 +190,22 @@ func (s *site) openSilent(ctx context.Context, t transfer) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := t.receive(response); err != nil {
+		return nil, err
+	}
+	return conn, conn.SetDeadline(time.Time{})
+}
+
+// receive reads the transfer's download, and does not wait for the end of the response.
+func (t transfer) receive(response *http.Response) error {
 	if response.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("got the status %d, want 200", response.StatusCode)
+		return fmt.Errorf("got the status %d, want 200", response.StatusCode)
 	}
 	n, err := io.CopyN(io.Discard, response.Body, int64(t.download))
 	if err != nil {
-		return nil, fmt.Errorf("got %d bytes, want %d: %w", n, t.download, err)
+		return fmt.Errorf("got %d bytes, want %d: %w", n, t.download, err)
 	}
-	return conn, conn.SetDeadline(time.Time{})
+	return nil
 }
 
 var liveBytes = regexp.MustCompile(`(?m)^# (?:HeapAlloc|Stack) = (\d+)`)

@@ -7,7 +7,7 @@ import (
 )
 
 func TestMemory_GrowsWithOpenConnections(t *testing.T) {
-	for _, r := range measureTable(t, 2, "-only", "memory", "-earlier", built, "-connections", "300") {
+	for _, r := range measureTable(t, 3, "-only", "memory", "-earlier", built, "-connections", "300") {
 		for _, round := range []memoryRound{r.Memory.Subject[0], r.Memory.Earlier[0]} {
 			got := (round.After.Live - round.Before.Live) / int64(r.Memory.Connections)
 			if got < 2*kib {

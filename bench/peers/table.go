@@ -128,8 +128,8 @@ func (p *plan) rows() []row {
 		{Name: "GetRateLimits to Gubernator", Least: 7, reference: threeGubernators, subject: asGubernator},
 		{Name: "GetRateLimits with a key to Gubernator", reference: threeGubernators, subject: asGubernatorWithKey},
 	}
-	return slices.Concat(rows, latencyRows(), p.httpsRows(), p.memoryRows(), tokenRows(), sessionRows(), otherNodesRows(), p.midnightRows(), diskRows(),
-		[]row{{Name: instructionsRow, Instructions: instructions{}}})
+	return slices.Concat(rows, latencyRows(), p.httpsRows(), p.http2Rows(), p.memoryRows(), p.buildRows(), tokenRows(), sessionRows(), otherNodesRows(),
+		p.midnightRows(), diskRows(), []row{{Name: instructionsRow, Instructions: instructions{}}})
 }
 
 // groups returns the rows that -only selects. The rows of a group are measured together.
@@ -159,6 +159,11 @@ func (p *plan) table(ctx context.Context, stdout io.Writer, output *bench.Report
 	defer os.RemoveAll(dir)
 	if p.sluice, err = sluiceProgram(ctx, p, dir); err != nil {
 		return err
+	}
+	if p.earlier != "" {
+		if p.earlierHasHTTP2, err = hasHTTP2(ctx, p.earlier); err != nil {
+			return fmt.Errorf("-earlier: %w", err)
+		}
 	}
 	var done []row
 	for i, rows := range p.groups() {

@@ -48,7 +48,7 @@ func TestTable_Mistakes(t *testing.T) {
 		"cannot be used with -nodes": {"-table", "-nodes", "3"}, "are for -table": {"-only", "x"}, "-addresses: want": {"-table", "-addresses", "0"},
 		"-rate: want": {"-table", "-rate", "0"}, "-baseline is for": {"-table", "-only", "disk", "-baseline", "x"},
 		"-client-limit: want": {"-table", "-client-limit", "5/balance"}, "-connections: want": {"-table", "-connections", "9"},
-		"-store needs": {"-table", "-store"}, "-only: error parsing": {"-table", "-only", "("},
+		"-store needs": {"-table", "-store"}, "-only: error parsing": {"-table", "-only", "("}, "-profiles: want": {"-table", "-profiles", "x"},
 	} {
 		err := run(t.Context(), args, &bytes.Buffer{}, &bytes.Buffer{})
 		var usage *usageError

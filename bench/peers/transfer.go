@@ -25,6 +25,7 @@ const (
 type transfer struct {
 	upload, download int      // bytes in the two bodies
 	closes           bool     // the client asks the proxy to close the connection
+	http2            bool     // the client speaks HTTP/2
 	writes           [][]byte // the response, as the application writes it
 }
 
