@@ -130,8 +130,8 @@ func TestApplications_PageOnAnotherOrigin_Long(t *testing.T) {
 	})
 }
 
-// wantTitle loads a page in a new Chromium, and compares its title.
-func wantTitle(t *testing.T, url, title string) {
+// chromium returns the command for a new Chromium that reaches only loopback. A flag in args replaces the same one here.
+func chromium(ctx context.Context, t *testing.T, args ...string) *exec.Cmd {
 	t.Helper()
 	flags := []string{
 		"--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update",
@@ -140,11 +140,17 @@ func wantTitle(t *testing.T, url, title string) {
 	if os.Geteuid() == 0 { // Chromium has no sandbox for root
 		flags = append(flags, "--no-sandbox")
 	}
+	cmd := exec.CommandContext(ctx, needProgram(t, "chromium"), append(flags, args...)...)
+	cmd.WaitDelay = stopWithin
+	return cmd
+}
+
+// wantTitle loads a page in a new Chromium, and compares its title.
+func wantTitle(t *testing.T, url, title string) {
+	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, needProgram(t, "chromium"), append(flags, "--dump-dom", url)...)
-	cmd.WaitDelay = stopWithin
-	out, err := cmd.CombinedOutput()
+	out, err := chromium(ctx, t, "--dump-dom", url).CombinedOutput()
 	if want := "<title>" + title + "</title>"; err != nil || !strings.Contains(string(out), want) {
 		t.Errorf("Chromium ended with %v, want %s in:\n%s", err, want, out)
 	}

@@ -38,14 +38,14 @@ type httpsSite struct {
 	folders   []string
 }
 
-// newHTTPSSite starts no node yet. Only siteName is in the authority's DNS.
-func newHTTPSSite(t *testing.T, nodes int, lifetime time.Duration, domains string) *httpsSite {
+// newHTTPSSite starts no node yet. Only siteName is in the authority's DNS. `sluice init` gets the further flags.
+func newHTTPSSite(t *testing.T, nodes int, lifetime time.Duration, domains string, flags ...string) *httpsSite {
 	t.Helper()
-	return newHTTPSSiteWith(t, binary, nodes, lifetime, domains)
+	return newHTTPSSiteWith(t, binary, nodes, lifetime, domains, flags...)
 }
 
 // newHTTPSSiteWith is newHTTPSSite with the `sluice init` of another program.
-func newHTTPSSiteWith(t *testing.T, program string, nodes int, lifetime time.Duration, domains string) *httpsSite {
+func newHTTPSSiteWith(t *testing.T, program string, nodes int, lifetime time.Duration, domains string, flags ...string) *httpsSite {
 	t.Helper()
 	s := &httpsSite{control: control{newInitCluster(t, "SLUICE_LIMITS__API_KEY__LIMIT=1000000"), t}, roots: x509.NewCertPool()}
 	port := s.port
@@ -63,8 +63,8 @@ func newHTTPSSiteWith(t *testing.T, program string, nodes int, lifetime time.Dur
 	}
 	application := httptest.NewServer(http.HandlerFunc(streamIfAsked))
 	t.Cleanup(application.Close)
-	runInitWith(t, program, "--dir", s.dir, "--listen", loopbackAt(s.port), "--upstream", application.URL,
-		"--nodes", strings.Join(peers, ","), "--domain", domains)
+	args := []string{"--dir", s.dir, "--listen", loopbackAt(s.port), "--upstream", application.URL, "--nodes", strings.Join(peers, ","), "--domain", domains}
+	runInitWith(t, program, append(args, flags...)...)
 	return s
 }
 

@@ -30,11 +30,16 @@ type tcpSite struct {
 	t      *testing.T
 	secure *tls.Config
 	key    string
+	http2  bool // the nodes offer it, and the clients of connect use it
 }
 
 func startTCPSite(t *testing.T, onFailure string) *tcpSite {
+	return startTCPSiteWith(t, onFailure, false)
+}
+
+func startTCPSiteWith(t *testing.T, onFailure string, http2 bool) *tcpSite {
 	needCluster(t)
-	s := &tcpSite{cluster: prepareCluster(t, sluice, "strict", false), t: t}
+	s := &tcpSite{cluster: prepareCluster(t, sluice, "strict", false), t: t, http2: http2}
 	t.Cleanup(func() { mend(t) })
 	if err := command("ip", "addr", "replace", tcpBalancerSource+"/24", "dev", "bridge"); err != nil {
 		t.Fatal(err)
@@ -42,7 +47,7 @@ func startTCPSite(t *testing.T, onFailure string) *tcpSite {
 	s.writeCertificate()
 	shortened := regexp.MustCompile(`(?m)^(drain_\w+|on_isolation|lease|dead_after|max_staleness) = .*\n`)
 	secured := strings.NewReplacer(hubAddress, tcpBalancerSource, "[http]\n",
-		fmt.Sprintf("on_failure = %q\n[http]\nproxy_protocol = true\ntls_cert = 'site.pem'\ntls_key = 'site.pem'\n", onFailure))
+		fmt.Sprintf("on_failure = %q\n[http]\nhttp2 = %t\nproxy_protocol = true\ntls_cert = 'site.pem'\ntls_key = 'site.pem'\n", onFailure, http2))
 	route := fmt.Sprintf("[[routes]]\nname = 'app'\npath = '/'\nupstream = %q\nrules = [{ methods = ['*'] }]\n", startUpstream(t))
 	for node := 1; node <= nodes; node++ {
 		s.mountDisk(t, node)
@@ -139,7 +144,8 @@ func failsCheck(node int) bool {
 
 // connect returns a client whose connection the balancer has passed to this node.
 func (s *tcpSite) connect(node int) *keeper {
-	k := newKeeper(s.secure)
+	k := newKeeper(s.secure.Clone()) // a transport for HTTP/2 changes its configuration
+	k.Transport.(*http.Transport).ForceAttemptHTTP2 = s.http2
 	s.t.Cleanup(k.CloseIdleConnections)
 	eventually(s.t, patience, "a connection through the balancer", func() error {
 		k.CloseIdleConnections()
@@ -232,17 +238,22 @@ func (s *tcpSite) startStreams(on ...int) (wantRunning func()) {
 		bodies[node] = res.Body
 	}
 	return func() {
-		now := time.Now().UnixNano()
+		now := time.Now()
 		for node, body := range bodies {
-			var sent int64
-			var err error
-			for in := bufio.NewReader(body); err == nil && sent < now; {
-				_, err = fmt.Fscanf(in, "data: %d;\n\n", &sent)
-			}
-			body.Close()
-			if err != nil {
-				s.t.Errorf("the stream on node%d ends with %v, want it to run", node, err)
-			}
+			s.wantRanUntil(now, node, body)
 		}
+	}
+}
+
+// wantRanUntil reads a node's stream up to an event of this time, and closes it.
+func (s *tcpSite) wantRanUntil(end time.Time, node int, body io.ReadCloser) {
+	defer body.Close()
+	var sent int64
+	var err error
+	for in := bufio.NewReader(body); err == nil && sent < end.UnixNano(); {
+		_, err = fmt.Fscanf(in, "data: %d;\n\n", &sent)
+	}
+	if err != nil {
+		s.t.Errorf("the stream on node%d ends with %v, want it to run", node, err)
 	}
 }
