@@ -116,7 +116,7 @@ type conn struct {
 	client atomic.Pointer[net.TCPAddr]
 
 	cork             cork
-	shared           *Shared // nil unless the connection speaks HTTP/2; cork.mu guards it
+	shared           atomic.Pointer[Shared] // nil unless the connection speaks HTTP/2
 	reading, writing deadline
 	unasked          atomic.Int32 // see UnaskedBody
 }
@@ -186,8 +186,8 @@ func (c *conn) write(p []byte) (int, error) {
 	if c.refused.Load() {
 		return 0, net.ErrClosed
 	}
-	if c.shared != nil {
-		return c.shared.write(p)
+	if s := c.shared.Load(); s != nil {
+		return s.write(p)
 	}
 	n, err := c.Conn.Write(p)
 	for n < len(p) && (err == nil || c.writing.extended(err, c.Conn.SetWriteDeadline)) {
@@ -295,6 +295,9 @@ func (c *conn) Close() error {
 	ad.mu.Unlock()
 	if !first {
 		return c.Conn.Close()
+	}
+	if s := c.shared.Load(); s != nil {
+		s.out.await()
 	}
 	c.ending.close(c.Conn) // the connection still counts, so one address cannot fill all slots with refused uploads
 	ad.mu.Lock()

@@ -2,22 +2,12 @@ package conn
 
 import (
 	"crypto/tls"
-	"errors"
 	"net"
 	"net/http"
 	"net/netip"
-	"os"
 	"sync"
 	"sync/atomic"
 	"time"
-)
-
-const (
-	// writeRetry is how often a blocked write to a shared socket is tried again, for the reason that [PaceWrites] gives.
-	writeRetry = 125 * time.Millisecond
-	// resetDelay is how long a socket may take nothing while the reset of a stream waits behind it. Until that reset is written, the
-	// stream keeps its upstream.
-	resetDelay = time.Second
 )
 
 // Shared is an HTTP/2 connection. Its streams may belong to different callers, so it holds nothing about a request.
@@ -31,6 +21,8 @@ type Shared struct {
 	leave    func() // closes leaving; later calls do nothing
 	leaving  chan struct{}
 	dueSince time.Time // as ending.dueSince
+
+	out outbox
 
 	attached atomic.Int32 // streams that can still be written to
 	writing  atomic.Int32 // streams within a write
@@ -61,11 +53,10 @@ func (t *Tracker) Share(raw net.Conn) *Shared {
 	}
 	s := &Shared{tls: secure, own: own, address: own.ad.share(own), leaving: make(chan struct{})}
 	s.leave, s.forget = sync.OnceFunc(func() { close(s.leaving) }), func() { t.shared.Delete(s) }
+	s.out.changed.L = &s.out.mu
 	own.ending.active.Store(true) // a Review that is running must not take the connection for idle
 	t.open.Delete(raw)
-	own.cork.mu.Lock()
-	own.shared = s
-	own.cork.mu.Unlock()
+	own.shared.Store(s)
 	_ = own.Conn.SetWriteDeadline(time.Now().Add(writeRetry)) // if the connection is closed, the write fails too
 	t.shared.Store(s, nil)
 	if t.goingAway.Load() {
@@ -183,32 +174,4 @@ func (s *Shared) isEarlier(stream *Stream) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return stream.marks < s.marks
-}
-
-// write sends p to the peer. How long that may take is for each stream to say, so the socket is reset only if it takes nothing while
-// a stream is overdue, or while it has no stream.
-func (s *Shared) write(p []byte) (written int, _ error) {
-	var progressed, nothingOverdue time.Time
-	for {
-		n, err := s.own.Conn.Write(p[written:])
-		written += n
-		if !errors.Is(err, os.ErrDeadlineExceeded) {
-			return written, err
-		}
-		now := time.Now()
-		if n > 0 || progressed.IsZero() {
-			progressed, nothingOverdue = now, now
-		}
-		if s.overdue.Load() == 0 {
-			nothingOverdue = now
-		}
-		unused := s.attached.Load() == 0 && now.Sub(progressed) >= s.own.ad.acceptor.cfg.HTTP.WriteTimeout
-		if unused || now.Sub(nothingOverdue) >= resetDelay {
-			Reset(s.own)
-			return written, err
-		}
-		if err := s.own.Conn.SetWriteDeadline(now.Add(writeRetry)); err != nil {
-			return written, err
-		}
-	}
 }
