@@ -23,9 +23,6 @@ const minUploadRate = 1 << 10
 // shortBody is the length up to which a request's body is sent in one write with its header.
 const shortBody = 8 << 10
 
-// uploadBuffer is the size of the pieces in which a longer body is passed on, in bytes.
-const uploadBuffer = 32 << 10
-
 // takeBody puts a short body into out, and prepares the upload of any other.
 func (x *exchange) takeBody(c *edge.Call, out *outgoing) error {
 	in := &c.HTTP.Request
@@ -107,9 +104,10 @@ func copyBody(to io.Writer, body io.Reader, length int64) (readErr, writeErr err
 	if length < 0 {
 		framed = httputil.NewChunkedWriter(buffered)
 	}
-	piece := make([]byte, uploadBuffer)
+	piece := pieces.Get().(*[pieceSize]byte)
+	defer pieces.Put(piece)
 	for sent := int64(0); ; {
-		n, err := body.Read(piece)
+		n, err := body.Read(piece[:])
 		ended := errors.Is(err, io.EOF)
 		sent += int64(n)
 		switch {
