@@ -10,7 +10,7 @@ WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
-RUN CGO_ENABLED=0 go build -pgo deploy/cpu.pprof -trimpath -ldflags="-s -w" -o /out/sluice ./cmd/sluice
+RUN CGO_ENABLED=0 go build -trimpath -ldflags="-s -w" -o /out/sluice ./cmd/sluice
 RUN install -d -o 65532 -g 65532 -m 700 /out/data
 
 FROM scratch
