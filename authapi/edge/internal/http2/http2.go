@@ -128,6 +128,8 @@ func (s *Server) run(stream *conn.Stream, r *http.Request) (whole bool) {
 		if failure := recover(); failure != nil {
 			s.Log.Error("handler panicked", "panic", fmt.Sprint(failure), "in", "stream", "stack", string(debug.Stack()))
 		}
+	}()
+	defer func() {
 		ctx.Response.Reset() // closes a body that was not sent, which ends its billing
 		ctx.Request.Reset()
 		ctx.Init2(nil, nil, true)
