@@ -158,6 +158,7 @@ var checkSamples = map[string]checkSample{
 	"limits may be exceeded after a failure": {
 		says: "limits.policies[0] (p) may be exceeded", file: "limits.on_isolation = 'available'", live: samplePolicy + "by = ['key']",
 	},
+	"HTTP/2 lacks HTTPS":               {says: "http.http2 has no effect", file: "http.http2 = true"},
 	"lost shares do not return":        {says: "after a power loss"},
 	"preflights reach the application": {says: "cors.forward_preflights is not set"},
 	"the node has no edition":          {says: "edition is not set"},
