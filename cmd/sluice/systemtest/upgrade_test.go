@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -63,7 +64,7 @@ func openArchive(t *testing.T, release string) {
 		t.Errorf("limit %q, want the 77 of the live settings", got)
 	}
 	must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: keys.Live, address: newAddress()}, http.StatusOK)
-	must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: keys.Revoked, address: newAddress()}, http.StatusUnauthorized)
+	wantKeyRefused(t, c.urls[0], keys.Revoked)
 	if keys.Child != "" { // it was good then, and stays so
 		must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: keys.Child, address: newAddress()}, http.StatusOK)
 	}
@@ -131,12 +132,29 @@ func openArchive(t *testing.T, release string) {
 	}
 	c.operate(t, 1, "import", filepath.Join(c.dir, "export.ndjson"), "--dry-run")
 	c.operate(t, 1, "key", "revoke", keys.Live)
-	must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: keys.Live, address: newAddress()}, http.StatusUnauthorized)
+	wantKeyRefused(t, c.urls[0], keys.Live)
 	c.operate(t, 1, "restore", filepath.Join(c.dir, "state.backup"), "--force", "--yes-replace", c.status(t, 1).ClusterID)
 	c.waitReadyz(t, 1, readyWithin)
 	must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: keys.Live, address: newAddress()}, http.StatusOK)
 	othersWork()
 	undo()
+}
+
+// wantKeyRefused checks that a key gets a 401. Before a node refuses an unknown key, it confirms its state by a write. If its disk stalls,
+// it responds with a 503 instead, and a client then waits for Retry-After.
+func wantKeyRefused(t *testing.T, base, key string) {
+	t.Helper()
+	for end := time.Now().Add(nodetest.Timeout); ; {
+		got, err := send(base, request{path: "/api/v1/auth/verify", key: key, address: newAddress()})
+		if err == nil && got.status == http.StatusUnauthorized {
+			return
+		}
+		seconds, _ := strconv.Atoi(got.header.Get("Retry-After"))
+		if got.status != http.StatusServiceUnavailable || seconds == 0 || time.Now().After(end) {
+			t.Fatalf("got %v and %v, want a 401", got, err)
+		}
+		<-time.After(time.Duration(seconds) * time.Second)
+	}
 }
 
 // soldData names what a release has sold to the owner cus_42.
@@ -189,7 +207,7 @@ func (d *level6Data) check(t *testing.T, c *cluster) {
 	t.Helper()
 	url := c.urls[0]
 	must(t, url, request{path: "/api/v1/auth/verify", key: d.DefaultKey, address: newAddress()}, http.StatusOK)
-	must(t, url, request{path: "/api/v1/auth/verify", key: d.EndedKey, address: newAddress()}, http.StatusUnauthorized)
+	wantKeyRefused(t, url, d.EndedKey)
 	for _, blocked := range []string{"192.0.2.7", "2001:db8:bad::1"} {
 		must(t, url, request{path: "/api/v1/auth/verify", key: d.DefaultKey, address: blocked}, http.StatusForbidden)
 	}
@@ -239,7 +257,7 @@ func (d *level7Data) check(t *testing.T, c *cluster) {
 		report := map[string]string{"X-Forwarded-Method": "GET", "X-Forwarded-Host": host, "X-Forwarded-Uri": "/reports"}
 		must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: d.OperatorsKey, address: newAddress(), header: report}, status)
 	}
-	must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: d.DeletedUsersKey, address: newAddress()}, http.StatusUnauthorized)
+	wantKeyRefused(t, c.urls[0], d.DeletedUsersKey)
 	for command, want := range map[string]string{"user show linus": "linus@example.org", "member list initech": "linus", "block list": "scraping"} {
 		if got := c.operate(t, 1, strings.Fields(command)...); !strings.Contains(got, want) {
 			t.Errorf("sluice %s lacks %q:\n%s", command, want, got)
