@@ -173,7 +173,7 @@ func generatedCellsAgree(t *testing.T, seed uint64) {
 	cellsAgree(t, settings)
 }
 
-var exampleBlock = regexp.MustCompile("(?s)```toml\n# (Add to settings.toml|Example: [a-z-]+)\n(.*?)```")
+var exampleBlock = regexp.MustCompile("(?s)```toml\n# (?:Add to )?(settings.toml|Example: [a-z-]+)\n(.*?)```")
 
 // The blocks that a page adds to the reader's file go together. Each example with a name stands alone.
 func TestCells_OfTheManualAgreeWithAServer_Long(t *testing.T) {
@@ -196,8 +196,10 @@ func TestCells_OfTheManualAgreeWithAServer_Long(t *testing.T) {
 	for name, text := range examples {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			// Only the node's own file can name secrets.
-			cellsAgree(t, sampled(t, load(t, edition+text+app+"credentials = ['x-api-key', 'scheme:Bearer']", "")))
+			if !strings.Contains(text, `name = "app"`) {
+				text += app + "credentials = ['x-api-key', 'scheme:Bearer']"
+			}
+			cellsAgree(t, sampled(t, load(t, edition+text, ""))) // only the node's own file can name secrets
 		})
 	}
 }
