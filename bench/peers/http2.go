@@ -77,6 +77,9 @@ func (t transfer) overHTTP2(start proxy) starter {
 			return nil, err
 		}
 		send := func(amount string) (bench.PeerRound, error) {
+			// On an overloaded machine, h2load can miss the end of its turn.
+			ctx, cancel := context.WithTimeout(ctx, p.warmup+p.duration+time.Minute)
+			defer cancel()
 			var run h2loadRun
 			round, err := s.measured(p, func() (result local.Result, err error) {
 				run, err = s.h2load(ctx, t, amount)
