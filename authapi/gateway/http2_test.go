@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -388,6 +389,7 @@ func TestHTTP2_ShutdownFinishesRunningStreams(t *testing.T) {
 	apitest.InBubble(t, func(t *testing.T) {
 		s := newSite(t, nil)
 		busy, idle := s.connect(smallWindow), s.connect(smallWindow)
+		idle.wantServed("before the stop") // Go's client calls a connection available that has ended without a request
 		got, stopped := make(chan string, 1), make(chan error, 1)
 		go func() { got <- busy.fetch("held", s.key, nil) }()
 		s.wantRunning(time.Second, 1)
@@ -543,6 +545,7 @@ func (c *frames) response() (text string) {
 func TestHTTP2_InventsNothing(t *testing.T) {
 	t.Parallel()
 	const echo = "/api/v1/events/echo"
+	resetByGo127 := []string{"a Content-Length, but no body", "is not a path"} // before they reach our handler
 	s := newSite(t, nil)
 	c := s.connectFrames()
 	for _, tt := range []struct {
@@ -561,7 +564,11 @@ func TestHTTP2_InventsNothing(t *testing.T) {
 		{echo, []string{"x-a", "1\r\nx-b: 2"}, "reset", ":status"},
 	} {
 		c.must(c.begin(tt.path, tt.fields...))
-		if got := c.response(); !strings.Contains(got, tt.want) || strings.Contains(got, tt.without) {
+		got := c.response()
+		if got == "reset" && slices.Contains(resetByGo127, tt.want) {
+			continue
+		}
+		if !strings.Contains(got, tt.want) || strings.Contains(got, tt.without) {
 			t.Errorf("%s with %.60q got\n%s\nwant %q, and no %q", tt.path, tt.fields, got, tt.want, tt.without)
 		}
 	}
