@@ -64,7 +64,8 @@ func (p *plan) measureMemory(ctx context.Context, r *row, home string) error {
 			return err
 		}
 		m.Subject = append(m.Subject, measured)
-		if p.earlier == "" || m.transfer.http2 && !p.earlierHasHTTP2 {
+		earlierLacksProtocol := m.transfer.http2 && !p.earlierHasHTTP2
+		if p.earlier == "" || earlierLacksProtocol {
 			continue
 		}
 		measured, err = m.measure(ctx, p, p.earlier, home)
