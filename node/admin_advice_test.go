@@ -15,6 +15,7 @@ import (
 	"sluice/node"
 	"sluice/node/adminapi"
 	"sluice/node/nodetest"
+	"sluice/node/nodetest/dnstest"
 )
 
 // advised waits until a member's status has this may_fail and a line of advice with all the parts. It returns that line.
@@ -144,9 +145,9 @@ func TestAdvice_LostDisk_Long(t *testing.T) {
 }
 
 // namedCluster prepares three members that find each other by names. Each has its own name server, so a test can cut single links.
-func namedCluster(t *testing.T) (c *nodetest.Cluster, dns []*nodetest.DNS, host string) {
+func namedCluster(t *testing.T) (c *nodetest.Cluster, dns []*dnstest.DNS, host string) {
 	t.Helper()
-	dns = []*nodetest.DNS{nodetest.NewDNS(t), nodetest.NewDNS(t), nodetest.NewDNS(t)}
+	dns = []*dnstest.DNS{dnstest.New(t), dnstest.New(t), dnstest.New(t)}
 	c = nodetest.New(t, 3, nodetest.WithConfig(nodetest.Admin), nodetest.WithOptions(func(i int) []node.Option {
 		return []node.Option{node.WithResolver(dns[i].Resolver())}
 	}))

@@ -8,6 +8,7 @@ import (
 	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
+	"sluice/node/nodetest/dnstest"
 )
 
 // A machine leads its own name to an address that no other machine can use, as /etc/hosts does on Debian and in containers. The others know
@@ -15,9 +16,9 @@ import (
 func TestGossip_OwnNameLeadsElsewhere_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	var own []*nodetest.DNS // what each machine looks up
+	var own []*dnstest.DNS // what each machine looks up
 	for range 3 {
-		own = append(own, nodetest.NewDNS(t))
+		own = append(own, dnstest.New(t))
 	}
 	c := nodetest.New(t, 3, nodetest.WithConfig(nodetest.Generous), nodetest.WithOptions(func(i int) []node.Option {
 		return []node.Option{node.WithResolver(own[i].Resolver())}

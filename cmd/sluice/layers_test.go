@@ -33,7 +33,8 @@ var layers = []area{
 		uses:     "authapi/... limiter limiter/allowance limiter/calendar limiter/durable limiter/quota raftfsm raftfsm/logstore raftfsm/shares raftfsm/state",
 		testsUse: "docs/docstest limiter/longtest raftfsm/fsmtest",
 		rows: []string{
-			"clustertest nodetest tracing/tracingtest",
+			"clustertest nodetest nodetest/acmetest tracing/tracingtest",
+			"nodetest/dnstest",
 			".",
 			"metrics",
 			"admin",
@@ -151,7 +152,8 @@ const importable = `
 	node/backupfile node/clustertest node/clustertime node/config node/config/netname node/config/routes node/consensus node/contents
 	node/datadir node/gossip node/issuers node/leaktest node/limits node/limits/crowding node/limits/departure
 	node/limits/quotas node/limits/rates node/logging node/membership node/membership/recovery node/metrics node/metrics/history
-	node/nodetest node/peer node/privilege node/problem node/secret node/secret/rotation node/settings node/settings/impact
+	node/nodetest node/nodetest/acmetest node/nodetest/dnstest
+	node/peer node/privilege node/problem node/secret node/secret/rotation node/settings node/settings/impact
 	node/timeouts node/tomlfile node/tracing node/tracing/tracingtest node/trust node/wait node/webhook
 	raftfsm raftfsm/batch raftfsm/fsmtest raftfsm/logstore raftfsm/record raftfsm/recordtest raftfsm/rules raftfsm/rules/storage
 	raftfsm/rules/usage raftfsm/shares raftfsm/state

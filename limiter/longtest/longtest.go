@@ -12,6 +12,9 @@ import (
 // variable has no prefix SLUICE_, because the nodes that a test starts would take it for a setting.
 const variable = "LONG_TESTS"
 
+// Stall is how long a busy machine may keep the test's process from running. Add it to every upper bound of a measured time.
+const Stall = 3 * time.Second
+
 // Enabled reports whether the run includes long tests.
 func Enabled() bool { return os.Getenv(variable) == "1" }
 

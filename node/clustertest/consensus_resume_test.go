@@ -10,6 +10,7 @@ import (
 	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
+	"sluice/node/nodetest/dnstest"
 )
 
 // chartProbe is the readiness probe of the Helm chart.
@@ -19,13 +20,13 @@ const chartProbe = "/readyz?noleader"
 type pods struct {
 	*nodetest.Cluster
 	t    *testing.T
-	dns  *nodetest.DNS
+	dns  *dnstest.DNS
 	user nodetest.User
 }
 
 func startPods(t *testing.T) *pods {
 	t.Helper()
-	p := &pods{t: t, dns: nodetest.NewDNS(t)}
+	p := &pods{t: t, dns: dnstest.New(t)}
 	var names []string
 	p.Cluster = nodetest.New(t, 3, nodetest.WithResolver(p.dns.Resolver()), nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Generous(i, cfg)

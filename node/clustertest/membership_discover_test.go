@@ -11,10 +11,11 @@ import (
 	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
+	"sluice/node/nodetest/dnstest"
 )
 
 // srvOf is the targets that lead to members, under a name for each.
-func srvOf(t *testing.T, dns *nodetest.DNS, members ...*nodetest.Member) (targets []nodetest.SRV) {
+func srvOf(t *testing.T, dns *dnstest.DNS, members ...*nodetest.Member) (targets []dnstest.SRV) {
 	t.Helper()
 	for _, m := range members {
 		host, portText, err := net.SplitHostPort(m.Config.Peer.Listen)
@@ -27,7 +28,7 @@ func srvOf(t *testing.T, dns *nodetest.DNS, members ...*nodetest.Member) (target
 		}
 		name := m.Config.Name + ".peers.test"
 		dns.SetIPs(name, host)
-		targets = append(targets, nodetest.SRV{Target: name, Port: uint16(port)})
+		targets = append(targets, dnstest.SRV{Target: name, Port: uint16(port)})
 	}
 	return targets
 }
@@ -54,7 +55,7 @@ func TestDiscovery_AllAddressesChangeAtOnce_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	const record = "_peer._tcp.sluice.test"
-	dns := nodetest.NewDNS(t)
+	dns := dnstest.New(t)
 	c := nodetest.New(t, 3, nodetest.WithResolver(dns.Resolver()))
 	for _, m := range c.Members {
 		m.Config.InitialMembers, m.Config.InitialCount = []string{"srv:" + record}, 3
@@ -109,7 +110,7 @@ func TestDiscovery_OneNameForAll_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	const name = "peers.sluice.test"
-	dns := nodetest.NewDNS(t)
+	dns := dnstest.New(t)
 	c := nodetest.New(t, 3, nodetest.WithResolver(dns.Resolver()), nodetest.WithConfig(nodetest.Monthly))
 	joined := c.Add()
 	// All have one port, so each needs an address of its own.
@@ -164,7 +165,7 @@ func TestDiscovery_OneNameForAll_Long(t *testing.T) {
 // A record that cannot be is told, and looked up again.
 func TestDiscovery_SaysWhatIsWrong(t *testing.T) {
 	t.Parallel()
-	dns := nodetest.NewDNS(t)
+	dns := dnstest.New(t)
 	c := nodetest.New(t, 1, nodetest.WithResolver(dns.Resolver()))
 	m := c.Members[0]
 	m.Config.InitialMembers, m.Config.Join = nil, []string{"srv:_peer._tcp.nowhere.test"}

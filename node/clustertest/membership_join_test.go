@@ -12,6 +12,7 @@ import (
 	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
+	"sluice/node/nodetest/dnstest"
 )
 
 func TestCluster_FormsInAnyOrder(t *testing.T) {
@@ -125,7 +126,7 @@ func TestStatus_WarnsOfANodeThatListsOnlyItself_Long(t *testing.T) {
 // A single node's configuration is copied to another machine. The list leads to that machine too, but the copy must not form a cluster.
 func TestJoin_UnlistedNodeNeverForms(t *testing.T) {
 	t.Parallel()
-	dns := nodetest.NewDNS(t)
+	dns := dnstest.New(t)
 	c := nodetest.New(t, 1, nodetest.WithResolver(dns.Resolver()))
 	m := c.Members[0]
 	host, port, _ := net.SplitHostPort(m.Config.Peer.Listen)

@@ -12,13 +12,14 @@ import (
 	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
+	"sluice/node/nodetest/dnstest"
 )
 
 // A node was removed while it was down, and all members that it remembers have been replaced since.
 func TestRemoved_StaysOutOfAReplacedCluster_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	dns := nodetest.NewDNS(t)
+	dns := dnstest.New(t)
 	c := nodetest.Start(t, 2, nodetest.WithResolver(dns.Resolver()), nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Generous(i, cfg)
 		cfg.OnFailure = "serve"

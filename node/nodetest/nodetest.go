@@ -1,8 +1,8 @@
 // Package nodetest runs clusters of real nodes in one process, for tests: real listeners on loopback, real data directories, real
 // consensus and gossip.
 //
-// Start with [Start]; [Cluster.Stop], [Cluster.Start] and [WaitFor] do the rest. [Clock] simulates a wrong clock, and [DNS] a
-// name server. The nodes are closed when the test ends. If the test failed, their log is printed.
+// Start with [Start]; [Cluster.Stop], [Cluster.Start] and [WaitFor] do the rest. [Clock] simulates a wrong clock.
+// The nodes are closed when the test ends. If the test failed, their log is printed.
 //
 // A package that starts clusters calls [Main] from its TestMain. The other functions call the public API and the admin API, read
 // metrics, and simulate disks.
@@ -36,8 +36,8 @@ import (
 const (
 	// Timeout is how long the waits of this package take at most. Only a failing test waits this long.
 	Timeout = 2 * time.Minute
-	// Stall is how long a busy machine may keep the test's process from running. Add it to every upper bound of a measured time.
-	Stall = 3 * time.Second
+	// Stall is [longtest.Stall].
+	Stall = longtest.Stall
 	// RaftTimeout is the heartbeat and election time-out of all nodes. With the product's default, a short stall would cause an election.
 	RaftTimeout = Stall
 	// Failover bounds the time without a leader. A follower misses the leader after three time-outs at most, and a split vote

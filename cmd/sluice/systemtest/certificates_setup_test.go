@@ -20,6 +20,7 @@ import (
 
 	"sluice/cmd/sluice/sluicetest"
 	"sluice/node/nodetest"
+	"sluice/node/nodetest/acmetest"
 )
 
 const (
@@ -32,7 +33,7 @@ const (
 // httpsSite is a cluster from `sluice init --domain` with its own authority. Several nodes are behind deploy/haproxy-tcp.cfg.
 type httpsSite struct {
 	control
-	authority *nodetest.Authority
+	authority *acmetest.Authority
 	roots     *x509.CertPool
 	front     string // stands for port 443 of the site's name
 	folders   []string
@@ -52,7 +53,7 @@ func newHTTPSSiteWith(t *testing.T, program string, nodes int, lifetime time.Dur
 	if nodes > 1 {
 		port = s.startBalancer()
 	}
-	s.front, s.authority = loopbackAt(port), nodetest.NewAuthority(t, port, lifetime)
+	s.front, s.authority = loopbackAt(port), acmetest.NewAuthority(t, port, lifetime)
 	s.authority.DNS.SetIPs(siteName, "127.0.0.1")
 	s.roots.AddCert(s.authority.Root)
 	s.cmd.Env = append(s.cmd.Env, "SLUICE_HTTP__ACME__DIRECTORY="+s.authority.Directory, "SLUICE_HTTP__ACME__CA_FILE="+s.authority.CAFile)

@@ -14,6 +14,7 @@ import (
 
 	"sluice/limiter/longtest"
 	"sluice/node/nodetest"
+	"sluice/node/nodetest/acmetest"
 	"sluice/node/secret"
 )
 
@@ -156,7 +157,7 @@ func TestCertificates_NoNeedlessOrder_Long(t *testing.T) {
 
 	// Another directory orders again. Until then, clients get the previous certificate.
 	s.end(syscall.SIGTERM, 1)
-	s.authority = nodetest.NewAuthority(t, s.port, ninetyDays)
+	s.authority = acmetest.NewAuthority(t, s.port, ninetyDays)
 	s.authority.DNS.SetIPs(siteName, "127.0.0.1")
 	s.roots.AddCert(s.authority.Root)
 	s.cmd.Env = append(s.cmd.Env, "SLUICE_HTTP__ACME__DIRECTORY="+s.authority.Directory, "SLUICE_HTTP__ACME__CA_FILE="+s.authority.CAFile)

@@ -1,4 +1,5 @@
-package nodetest
+// Package acmetest runs a certificate authority for tests.
+package acmetest
 
 import (
 	"crypto/x509"
@@ -21,13 +22,15 @@ import (
 	"github.com/letsencrypt/pebble/v2/db"
 	"github.com/letsencrypt/pebble/v2/va"
 	"github.com/letsencrypt/pebble/v2/wfe"
+
+	"sluice/node/nodetest/dnstest"
 )
 
 // Authority is Pebble, Let's Encrypt's test server, on loopback. It really checks each name. Safe for concurrent use.
 type Authority struct {
 	Directory, CAFile string            // for [http.acme]
 	Root              *x509.Certificate // of the certificates that it issues
-	DNS               *DNS              // the only name server that it asks
+	DNS               *dnstest.DNS      // the only name server that it asks
 
 	Orders     atomic.Int64           // how many it was asked for
 	Accounts   atomic.Int64           // how many it has created
@@ -47,14 +50,17 @@ func NewAuthority(t *testing.T, port int, lifetime time.Duration) *Authority {
 	os.Setenv("PEBBLE_WFE_NONCEREJECT", "0")
 	quiet, store := log.New(io.Discard, "", 0), db.NewMemoryStore()
 	signer := ca.New(quiet, store, "", "ecdsa", 0, 1, map[string]ca.Profile{"default": {ValidityPeriod: uint64(lifetime / time.Second)}})
-	a := &Authority{Root: signer.GetRootCert(0).Cert, DNS: NewDNS(t), CAFile: filepath.Join(t.TempDir(), "directory.pem")}
-	front := wfe.New(quiet, store, va.New(quiet, 0, port, true, a.DNS.listenTCP(t), store), signer, []string{"pebble.test"}, true, false, 1, 1)
+	a := &Authority{Root: signer.GetRootCert(0).Cert, DNS: dnstest.New(t), CAFile: filepath.Join(t.TempDir(), "directory.pem")}
+	front := wfe.New(quiet, store, va.New(quiet, 0, port, true, a.DNS.ListenTCP(t), store), signer, []string{"pebble.test"}, true, false, 1, 1)
 	a.server = httptest.NewUnstartedServer(a.watch(front.Handler()))
 	a.server.Config.ErrorLog = quiet
 	a.server.StartTLS()
 	t.Cleanup(a.Stop)
 	a.Directory = a.server.URL + wfe.DirectoryPath
-	WriteFiles(t, map[string][]byte{a.CAFile: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: a.server.Certificate().Raw})})
+	certificate := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: a.server.Certificate().Raw})
+	if err := os.WriteFile(a.CAFile, certificate, 0o600); err != nil {
+		t.Fatal(err)
+	}
 	return a
 }
 

@@ -1,4 +1,5 @@
-package nodetest
+// Package dnstest runs a name server for tests.
+package dnstest
 
 import (
 	"context"
@@ -12,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/net/dns/dnsmessage"
+
+	"sluice/limiter/longtest"
 )
 
 // DNS is a name server on loopback, whose records a test changes as it goes. Safe for concurrent use.
@@ -29,8 +32,8 @@ type SRV struct {
 	Port   uint16
 }
 
-// NewDNS starts a name server without a record.
-func NewDNS(t testing.TB) *DNS {
+// New starts a name server without a record.
+func New(t testing.TB) *DNS {
 	t.Helper()
 	conn, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
@@ -97,8 +100,8 @@ func (d *DNS) serve() {
 	}
 }
 
-// listenTCP answers one query on each connection to a new port, and returns its address.
-func (d *DNS) listenTCP(t testing.TB) string {
+// ListenTCP answers one query on each connection to a new port, and returns its address.
+func (d *DNS) ListenTCP(t testing.TB) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -111,7 +114,7 @@ func (d *DNS) listenTCP(t testing.TB) string {
 	})
 	wg.Go(func() {
 		for conn, err := ln.Accept(); err == nil; conn, err = ln.Accept() {
-			conn.SetDeadline(time.Now().Add(Stall))
+			conn.SetDeadline(time.Now().Add(longtest.Stall))
 			var size uint16
 			binary.Read(conn, binary.BigEndian, &size)
 			query, _ := io.ReadAll(io.LimitReader(conn, int64(size)))
