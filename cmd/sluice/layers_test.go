@@ -38,6 +38,7 @@ var layers = []area{
 			".",
 			"metrics",
 			"admin",
+			"admin/internal/status",
 			"limits/crowding membership/recovery",
 			"limits/rates",
 			"admin/adminhttp backup limits/departure limits/quotas secret/rotation settings",

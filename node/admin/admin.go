@@ -7,7 +7,7 @@
 // # Questions about the whole cluster
 //
 // The cluster's status, the keyring and the explanation of a limit are never cached. The node that gets the request asks every member and
-// reports which ones did not respond. This reveals a member whose gossip or log has stalled.
+// reports which ones did not respond. This reveals a member whose gossip or log has stalled. Package status gathers the status.
 //
 // An explanation finds its buckets through [authapi.Server.Subject], with the same functions as a request. It therefore cannot
 // describe a different bucket from the one that counts the request.
@@ -28,6 +28,7 @@ import (
 	"sluice/authapi"
 	"sluice/node/admin/adminhttp"
 	"sluice/node/admin/diagnosis"
+	"sluice/node/admin/internal/status"
 	"sluice/node/backup"
 	"sluice/node/config"
 	"sluice/node/consensus"
@@ -121,6 +122,7 @@ type Server struct {
 	webhooks     *webhook.Service
 	blocks       *Blocks
 	diagnosis    *diagnosis.Collector
+	status       *status.Collector
 	console      consoleConfig
 	api          *authapi.Server
 	clusterID    func() string
@@ -128,8 +130,7 @@ type Server struct {
 
 	http      *http.Server
 	importing *wait.Slots // accounts, by operators
-	full      fullAccounts
-	raising   sync.Mutex // held while a call raises the level, so that concurrent commands audit one rise
+	raising   sync.Mutex  // held while a call raises the level, so that concurrent commands audit one rise
 }
 
 // New returns a server that does not listen yet.
@@ -141,6 +142,11 @@ func New(c Config) *Server {
 		writeMetrics: c.WriteMetrics, inquiry: c.Inquiry,
 		diagnosis: c.Diagnosis, crowding: c.Crowding, webhooks: c.Webhooks, blocks: c.Blocks,
 	}
+	a.status = status.New(status.Config{
+		Self: c.Self, Node: c.Node, Log: c.Log, Clock: c.Clock, FSM: c.FSM, Gossip: c.Gossip, Replica: c.Replica, Membership: c.Membership,
+		Rotation: c.Rotation, Settings: c.Settings, Rates: c.Inquiry.rates, Crowding: c.Crowding, Webhooks: c.Webhooks,
+		Inspector: c.Inquiry.inspector, ClusterID: c.ClusterID,
+	})
 	a.console = consoleConfig{
 		Cluster: c.Node.Cluster, Node: c.Node.Name, PublicURL: c.PublicURL, Access: c.Access, Settings: c.Settings, History: c.History, API: c.API,
 		Inquiry: c.Inquiry,

@@ -122,7 +122,7 @@ func (c consoleCalls) why(r *http.Request, in adminapi.WhyRequest) (explain.Answ
 	}
 	answer, err := c.API.Why(r.Context(), in.Question, in.OrganizationID)
 	if err == nil {
-		c.Inquiry.noteProxies(r.Context(), &answer)
+		c.Inquiry.inspector.NoteProxies(r.Context(), &answer)
 	}
 	return answer, err
 }

@@ -37,7 +37,7 @@ func (a *Server) debugArchive(w http.ResponseWriter, r *http.Request) error {
 func Views(a *Server) diagnosis.Sources {
 	return diagnosis.Sources{
 		"status.json": func(ctx context.Context, w io.Writer) error {
-			status, err := a.clusterStatus(ctx)
+			status, err := a.status.Collect(ctx)
 			if err != nil {
 				return err
 			}

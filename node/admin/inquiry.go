@@ -9,6 +9,7 @@ import (
 	"sluice/authapi/explain"
 	refused "sluice/authapi/refusal"
 	"sluice/limiter"
+	"sluice/node/admin/internal/status"
 	"sluice/node/adminapi"
 	"sluice/node/internal/certificates"
 	"sluice/node/limits/rates"
@@ -33,8 +34,7 @@ type Inquiry struct {
 	rates      *rates.Service
 	domains    *certificates.Service
 	api        func() *authapi.Server
-	outages    func() problem.List
-	callers    func() *adminapi.CallerCounts
+	inspector  *status.Inspector
 	refuses    func() bool
 }
 
@@ -43,8 +43,8 @@ func NewInquiry(network *peer.Network, members *membership.Membership, live *set
 	api func() *authapi.Server, outages func() problem.List, callers func() *adminapi.CallerCounts, refuses func() bool,
 ) *Inquiry {
 	return &Inquiry{
-		self: network.Self().ID, network: network, membership: members, settings: live, rates: shares, domains: domains, api: api, outages: outages,
-		callers: callers, refuses: refuses,
+		self: network.Self().ID, network: network, membership: members, settings: live, rates: shares, domains: domains, api: api, refuses: refuses,
+		inspector: status.NewInspector(network, members, live, domains, api, outages, callers),
 	}
 }
 
@@ -54,7 +54,7 @@ func (a *Inquiry) Register(s *peer.Server) {
 	peer.Handle(s, pathRequests, peer.Members, maxRequestsQuestion, a.serveRequests)
 	peer.Handle(s, pathBeginProbe, peer.Members, peer.MaxSmallBody, a.serveBeginProbe)
 	peer.Handle(s, pathEndProbe, peer.Members, peer.MaxSmallBody, a.serveEndProbe)
-	peer.Handle(s, pathFindings, peer.Members, peer.MaxSmallBody, a.serveFindings)
+	a.inspector.Register(s)
 	peer.Handle(s, pathRefusing, peer.Members, peer.MaxSmallBody, a.serveRefusing)
 }
 

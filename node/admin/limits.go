@@ -338,3 +338,8 @@ func resetProblem(err error) error {
 	}
 	return err
 }
+
+func unixMillis(ms int64) *time.Time {
+	t := time.UnixMilli(ms).UTC()
+	return &t
+}

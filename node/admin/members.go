@@ -7,13 +7,17 @@ import (
 	"sluice/node/adminapi"
 )
 
+func (a *Server) cluster(r *http.Request) (adminapi.ClusterStatus, error) {
+	return a.status.Collect(r.Context())
+}
+
 func (a *Server) removeNode(r *http.Request, in adminapi.RemoveNode) (adminapi.RemovedNode, error) {
 	removed, err := a.departure.RemoveNode(r.Context(), adminhttp.Operator(r), in)
 	if removed.LostShares = []adminapi.RatePart{}; err == nil && removed.Heir == "" && removed.Node != a.self {
 		removed.LostShares = a.inquiry.rates.Settled(r.Context(), removed.Node).Lost()
 	}
 	if removed.LostAllowances > 0 {
-		removed.Prepaid = a.awaitPrepaidLoss(r.Context(), removed.Node)
+		removed.Prepaid = a.status.AwaitPrepaidLoss(r.Context(), removed.Node)
 	}
 	return removed, err
 }

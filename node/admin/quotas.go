@@ -2,7 +2,6 @@ package admin
 
 import (
 	"cmp"
-	"fmt"
 	"math"
 	"net/http"
 	"time"
@@ -11,8 +10,8 @@ import (
 	"sluice/authapi/explain"
 	"sluice/authapi/web"
 	"sluice/limiter"
-	"sluice/limiter/allowance"
 	"sluice/limiter/quota"
+	"sluice/node/admin/internal/status"
 	"sluice/node/adminapi"
 )
 
@@ -26,23 +25,8 @@ var quotaRefusalTexts = map[limiter.Reason]string{
 	limiter.ReasonDraw:    "the node needed more units, and the cluster's log did not respond in time",
 }
 
-// lossTexts completes a sentence that begins with a node's name, for each cause of a loss.
-var lossTexts = map[string]string{
-	quota.CauseFile:     "lost its counts, as after a power loss",
-	quota.CauseRemoved:  "was removed before it had reported its counts",
-	quota.CauseRestored: "had not reported its counts for the backup that was restored",
-}
-
 // causeUnknown is the cause of a loss that the log no longer remembers.
 const causeUnknown = "unknown"
-
-// lossText says in one sentence, without a full stop, what has happened to a lost holder.
-func lossText(h quota.LostHolder, names map[string]string) string {
-	if h.Node == "" {
-		return "a node was lost"
-	}
-	return fmt.Sprintf("at %s, %s %s", unixMillis(h.At).Format(time.RFC3339), cmp.Or(names[h.Node], h.Node), cmp.Or(lossTexts[h.Cause], "was lost"))
-}
 
 // explainQuota puts the sum of all nodes' views into p, which already lists the nodes.
 func explainQuota(p *adminapi.PolicyExplained, sum quota.Total, names map[string]string) {
@@ -70,7 +54,7 @@ func explainQuota(p *adminapi.PolicyExplained, sum quota.Total, names map[string
 		case d.Cause == quota.CauseSilent:
 			doubt.Detail = cmp.Or(doubt.Node, "a node") + " does not answer. What it has not spent returns when it is back"
 		default:
-			doubt.Detail = lossText(d.LostHolder, names) + ". Its allowance counts as spent in this window"
+			doubt.Detail = status.LossText(d.LostHolder, names) + ". Its allowance counts as spent in this window"
 		}
 		p.Quota.InDoubt, p.Quota.Doubts = p.Quota.InDoubt+d.Units, append(p.Quota.Doubts, doubt)
 	}
@@ -119,56 +103,3 @@ func missesQuota(b authapi.SubjectBucket, upgrading bool) bool {
 
 // wholeUnits converts a quota's count. Charges after the answer can make it too large for thousandths.
 func wholeUnits(n int64) adminapi.Units { return adminapi.Units(min(n, math.MaxInt64/1000) * 1000) }
-
-// lossShown is for how long the status lists a loss. The explanation of each quota shows it until the window ends.
-const lossShown = 24 * time.Hour
-
-// addAllowances tells s, which already lists the nodes, who holds allowances and who has lost some. q may be nil.
-func (a *Server) addAllowances(s *adminapi.ClusterStatus, q *allowance.Node, names map[string]string, now time.Time) {
-	s.LostAllowances = []adminapi.LostAllowances{}
-	if q == nil {
-		return
-	}
-	book := q.Book()
-	for i := range s.Nodes {
-		if h := book.Holder(s.Nodes[i].ID); h != nil {
-			s.Nodes[i].Allowances = h.Allowances
-		}
-	}
-	for _, h := range book.LostSince(new(quota.Book)) {
-		at := *unixMillis(h.At)
-		if now.Sub(at) >= lossShown {
-			continue
-		}
-		lost := adminapi.LostAllowances{
-			Node: h.Node, Name: names[h.Node], At: at, Cause: h.Cause, Quotas: h.Allowances, Detail: lossText(h, names), Prepaid: a.prepaidLoss(h),
-		}
-		if quotas := h.Allowances - h.Balances; quotas > 0 {
-			lost.Detail += fmt.Sprintf(". Its allowances of %s count as spent until the windows end: at most %.3g %% of each quota",
-				quotasText(quotas), 100*q.Allowance)
-		}
-		if lost.Prepaid != nil {
-			lost.Detail += ". " + lost.Prepaid.Detail
-		} else if h.Cause == quota.CauseRestored || a.fsm.Level() < quota.LossesLevel { // these losses have no events
-			lost.Detail += ". Balances lose such units permanently: give back what `sluice balance list` shows as in doubt"
-		}
-		s.LostAllowances = append(s.LostAllowances, lost)
-	}
-}
-
-func quotasText(n int64) string {
-	if n == 1 {
-		return "1 quota"
-	}
-	return fmt.Sprintf("%d quotas", n)
-}
-
-// awaitedLedgers returns the members that have not yet reported what they spent of quotas before the upgrade.
-func (a *Server) awaitedLedgers() ([]string, error) {
-	value, err := a.fsm.View().Quota(quota.UpgradeKey())
-	if err != nil {
-		return nil, err
-	}
-	u, err := quota.Decode[quota.Upgrade](value)
-	return u.Awaited(), err
-}

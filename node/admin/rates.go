@@ -2,7 +2,6 @@ package admin
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"net/http"
 	"slices"
@@ -14,9 +13,7 @@ import (
 	"sluice/limiter"
 	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
-	"sluice/node/datadir"
 	"sluice/node/limits/rates"
-	"sluice/node/problem"
 )
 
 func (a *Server) restoreLimits(r *http.Request, in adminapi.LimitsRestore) (adminapi.LimitsRestored, error) {
@@ -26,36 +23,6 @@ func (a *Server) restoreLimits(r *http.Request, in adminapi.LimitsRestore) (admi
 		}
 	}
 	return a.inquiry.rates.Restore(r.Context(), adminhttp.Operator(r), in)
-}
-
-// addShortfalls adds the missing shares of the rates to a status. The status must already list the nodes.
-func (a *Server) addShortfalls(ctx context.Context, v survey, members []datadir.Member) {
-	answering := slices.DeleteFunc(slices.Clone(members), func(m datadir.Member) bool { return v.seen[m.ID].Err != nil })
-	account := a.inquiry.rates.Survey(ctx, answering)
-	// A share counts as out of reach only together with its node's problem, which comes with advice.
-	account.Silent = func(id string, _ bool) bool {
-		absent := v.seen[id].Err != nil && !v.seen[id].heard
-		return absent || v.problems[a.self].HasAbout(problem.Gossip, id)
-	}
-	v.Shortfalls, v.IdleShares, v.Warnings = account.Shortfalls(), account.IdleShares(), []string{}
-	for _, n := range v.Nodes {
-		if doubt := v.seen[n.ID].Reply.Doubt; doubt != "" {
-			v.Warnings = append(v.Warnings, title(&n)+" "+doubt)
-		}
-	}
-	for _, f := range v.Shortfalls {
-		switch {
-		case f.Cause == adminapi.CauseBrief, f.Cause == adminapi.CauseDoubt:
-			v.Warnings = append(v.Warnings, f.Detail)
-		case f.Cause == adminapi.CauseLost:
-			v.report(wholeCluster, codeSharesLost, f.Detail, f.Nodes...)
-		case slices.ContainsFunc(f.Nodes, account.Returning):
-			v.report(wholeCluster, codeSharesStandIn, f.Detail, f.Nodes...)
-		default:
-			v.report(wholeCluster, codeSharesSilent, f.Detail, f.Nodes...)
-		}
-	}
-	v.Warnings = append(v.Warnings, slices.Concat(account.Outlook(), account.Exceeded(), account.Uneven())...)
 }
 
 // outOfReach returns a note for each bucket whose reset does not reach a share.

@@ -1,10 +1,7 @@
 package admin
 
 import (
-	"context"
-	"fmt"
 	"net/http"
-	"time"
 
 	"sluice/authapi/operator"
 	"sluice/authapi/web"
@@ -12,9 +9,6 @@ import (
 	"sluice/node/adminapi"
 	"sluice/node/membership"
 )
-
-// dropShown is how long the status warns about events that a webhook has missed.
-const dropShown = 24 * time.Hour
 
 func (a *Server) listWebhooks(r *http.Request) (page operator.Page[adminapi.Webhook], err error) {
 	page.Data, err = a.webhooks.List(r.Context())
@@ -43,38 +37,4 @@ func (a *Server) skipWebhookEvent(r *http.Request, in adminapi.WebhookSkip) (adm
 	e.SubjectType, e.ActorID, e.IP, e.UserAgent = "webhook", by.Name, by.Address, web.Printable(by.UserAgent)
 	a.membership.Record(r.Context(), e)
 	return adminapi.WebhookSkipped{Webhook: in.Webhook, EventID: skipped.ID, Event: skipped.Event}, nil
-}
-
-func (a *Server) addWebhooks(ctx context.Context, s *adminapi.ClusterStatus) (err error) {
-	s.Webhooks, err = a.webhooks.List(ctx)
-	for _, w := range s.Webhooks {
-		if w.DroppedAt == nil {
-			continue
-		}
-		if at, _ := web.ParseTime(*w.DroppedAt); a.clock().Sub(time.UnixMilli(at)) < dropShown {
-			s.Warnings = append(s.Warnings, fmt.Sprintf("webhook %s has missed %d events, because its queue was full, last at %s: the audit log has them", webhookTitle(&w), w.Dropped, *w.DroppedAt))
-		}
-	}
-	return err
-}
-
-func webhookTitle(w *adminapi.Webhook) string {
-	if w.URL == "" {
-		return w.Name
-	}
-	return w.Name + " (" + w.URL + ")"
-}
-
-func (v survey) failingWebhooks() (causes []cause) {
-	for _, w := range v.Webhooks {
-		if w.Problem == "" {
-			continue
-		}
-		c := cause{text: fmt.Sprintf("webhook %s: %s; pending events: %d", webhookTitle(&w), w.Problem, w.Pending)}
-		if w.Pending > 0 {
-			c.advice = advice("webhook %s: check its receiver, and its entry on every node, with `sluice webhook test %[1]s`; delivery resumes automatically (docs/operate/runbook.md)", w.Name)
-		}
-		causes = append(causes, c)
-	}
-	return causes
 }

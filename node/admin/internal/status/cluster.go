@@ -1,9 +1,8 @@
-package admin
+package status
 
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -16,12 +15,8 @@ import (
 	"sluice/raftfsm/state"
 )
 
-func (a *Server) cluster(r *http.Request) (adminapi.ClusterStatus, error) {
-	return a.clusterStatus(r.Context())
-}
-
-// clusterStatus asks every member and says what it found.
-func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, error) {
+// Collect asks every member and says what it found.
+func (a *Collector) Collect(ctx context.Context) (adminapi.ClusterStatus, error) {
 	s := adminapi.ClusterStatus{
 		Cluster: a.cfg.Cluster, ClusterID: a.clusterID(), AnsweredBy: a.self, Leader: a.replica.LeaderID(),
 		Nodes: []adminapi.NodeStatus{}, Leaves: []adminapi.LeaveEntry{}, Problems: []string{}, Advice: []string{}, Roster: adminapi.RosterStatus{Nodes: []string{}},
@@ -162,7 +157,7 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 	}
 	a.addAllowances(&s, a.settings.Quotas(), names, a.clock())
 	a.addShortfalls(ctx, v, members)
-	a.inquiry.addFindings(ctx, v, members)
+	a.inspector.addFindings(ctx, v, members)
 	a.addCrowding(ctx, v, members)
 	if err := a.addWebhooks(ctx, &s); err != nil {
 		return s, fmt.Errorf("read webhooks: %w", err)
@@ -228,7 +223,7 @@ func unixMillis(ms int64) *time.Time {
 }
 
 // noLeaderProblem says what this node does without a leader.
-func (a *Server) noLeaderProblem() string {
+func (a *Collector) noLeaderProblem() string {
 	if a.cfg.Limits.OnIsolation == "available" {
 		return "no leader is known: writes wait, and each node serves only its part of each quota"
 	}

@@ -1,4 +1,4 @@
-package admin
+package status
 
 import (
 	"strings"
@@ -8,7 +8,7 @@ import (
 func TestNoLeaderProblem_FollowsOnIsolation(t *testing.T) {
 	t.Parallel()
 	for mode, want := range map[string]string{"strict": "windows end", "available": "serves only its part"} {
-		var a Server
+		var a Collector
 		a.cfg.Limits.OnIsolation = mode
 		if got := a.noLeaderProblem(); !strings.Contains(got, want) {
 			t.Errorf("with %q, the status says %q", mode, got)

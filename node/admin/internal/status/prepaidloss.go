@@ -1,4 +1,4 @@
-package admin
+package status
 
 import (
 	"context"
@@ -22,7 +22,7 @@ const (
 )
 
 // prepaidLoss returns what a lost node has taken of balances, or nil if it has taken nothing.
-func (a *Server) prepaidLoss(h quota.LostHolder) *adminapi.PrepaidLoss {
+func (a *Collector) prepaidLoss(h quota.LostHolder) *adminapi.PrepaidLoss {
 	if h.Balances == 0 {
 		return nil
 	}
@@ -40,7 +40,7 @@ func (a *Server) prepaidLoss(h quota.LostHolder) *adminapi.PrepaidLoss {
 }
 
 // lostBalances describes some of the balances that have lost units with h.
-func (a *Server) lostBalances(h quota.LostHolder) (named []string) {
+func (a *Collector) lostBalances(h quota.LostHolder) (named []string) {
 	margin := time.Minute.Milliseconds() // events have the leader's time, which the Book follows only up to the horizon
 	filter := state.AuditFilter{Event: lossEvent, Since: h.At - margin}
 	if h.BookedAt != 0 {
@@ -59,8 +59,8 @@ func (a *Server) lostBalances(h quota.LostHolder) (named []string) {
 	return named[:min(len(named), balancesNamed, int(h.Balances))]
 }
 
-// awaitPrepaidLoss is like prepaidLoss, for a node that has just been removed.
-func (a *Server) awaitPrepaidLoss(ctx context.Context, node string) *adminapi.PrepaidLoss {
+// AwaitPrepaidLoss returns what a node that has just been removed has taken of balances, or nil if it has taken nothing.
+func (a *Collector) AwaitPrepaidLoss(ctx context.Context, node string) *adminapi.PrepaidLoss {
 	q := a.settings.Quotas()
 	if q == nil || a.fsm.Level() < quota.LossesLevel {
 		return nil

@@ -1,4 +1,4 @@
-package admin
+package status
 
 import (
 	"cmp"
@@ -67,8 +67,8 @@ func warningText(kind *warning.Kind, nodes, subjects []string) string {
 	return strings.NewReplacer("{nodes}", distinctNames(nodes), "{subjects}", named, "{cure}", kind.Cure).Replace(kind.Status)
 }
 
-// noteProxies adds a note to an answer that an untrusted proxy may explain. Only operators may get it.
-func (a *Inquiry) noteProxies(ctx context.Context, answer *explain.Answer) {
+// NoteProxies adds a note to an answer that an untrusted proxy may explain. Only operators may get it.
+func (a *Inspector) NoteProxies(ctx context.Context, answer *explain.Answer) {
 	ofAddress := answer.Subject.Kind == "address"
 	if !ofAddress && len(answer.Refusals) == 0 {
 		return

@@ -1,4 +1,4 @@
-package admin
+package status
 
 import (
 	"context"
@@ -7,11 +7,15 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi"
 	"sluice/node/adminapi"
 	"sluice/node/datadir"
+	"sluice/node/internal/certificates"
 	"sluice/node/logging"
+	"sluice/node/membership"
 	"sluice/node/peer"
 	"sluice/node/problem"
+	"sluice/node/settings"
 	"sluice/raftfsm/state"
 )
 
@@ -61,7 +65,30 @@ type failingUpstream struct {
 	Silent  bool   `cbor:"4,keyasint"`
 }
 
-func (a *Inquiry) serveFindings(context.Context, string, struct{}) (findings, error) {
+// Inspector reports this node's findings to its peers, and asks them for theirs. A node without an admin listener needs one too.
+type Inspector struct {
+	network    *peer.Network
+	membership *membership.Membership
+	settings   *settings.Live
+	domains    *certificates.Service
+	api        func() *authapi.Server
+	outages    func() problem.List
+	callers    func() *adminapi.CallerCounts
+}
+
+// NewInspector returns an Inspector. api returns nil while the node starts, and until then outages is not called.
+func NewInspector(network *peer.Network, members *membership.Membership, live *settings.Live, domains *certificates.Service,
+	api func() *authapi.Server, outages func() problem.List, callers func() *adminapi.CallerCounts,
+) *Inspector {
+	return &Inspector{network: network, membership: members, settings: live, domains: domains, api: api, outages: outages, callers: callers}
+}
+
+// Register adds the call for findings to the server for peers.
+func (a *Inspector) Register(s *peer.Server) {
+	peer.Handle(s, pathFindings, peer.Members, peer.MaxSmallBody, a.serveFindings)
+}
+
+func (a *Inspector) serveFindings(context.Context, string, struct{}) (findings, error) {
 	api := a.api()
 	if api == nil {
 		return findings{}, state.ErrUnavailable
@@ -85,7 +112,7 @@ func (a *Inquiry) serveFindings(context.Context, string, struct{}) (findings, er
 }
 
 // addFindings asks the members that answer for their findings, and adds the warnings.
-func (a *Inquiry) addFindings(ctx context.Context, v survey, members []datadir.Member) {
+func (a *Inspector) addFindings(ctx context.Context, v survey, members []datadir.Member) {
 	answering := slices.DeleteFunc(slices.Clone(members), func(m datadir.Member) bool { return v.seen[m.ID].Err != nil })
 	answered := map[string]bool{}
 	for _, reply := range peer.AskAll(ctx, a.network.Client(), answering, pathFindings, struct{}{}, maxFindingsReply, a.serveFindings) {
