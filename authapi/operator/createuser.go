@@ -85,7 +85,7 @@ func (rs *Repairs) CreateUser(ctx context.Context, by Operator, username, email 
 	if err != nil {
 		return CreatedUser{}, operatorError(err)
 	}
-	Warn(ctx, s.newReview().accountWarning()...)
+	Warn(ctx, accountWarning(s.settings.Live())...)
 	return made, nil
 }
 

@@ -45,7 +45,7 @@ func (r repair) setUserDisabled(ctx context.Context, name string, disabled bool,
 		return User{}, errConflict("the user is already disabled, and the user's keys in sellers keep working; " +
 			"to stop them, send keep_seller_keys: false, or repeat `sluice user disable` with --yes")
 	}
-	cmd := state.SetUserDisabled{UserID: user.ID, Disabled: disabled, At: r.now(), Reason: account.EndDisabled, KeepSellerKeys: valueOf(keepSellerKeys)}
+	cmd := state.SetUserDisabled{UserID: user.ID, Disabled: disabled, At: r.now(), Reason: account.EndDisabled, KeepSellerKeys: keepSellerKeys != nil && *keepSellerKeys}
 	event, detail := "user.enabled", []string(nil)
 	var stopped *account.StoppedKeys
 	if disabled {

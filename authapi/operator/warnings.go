@@ -2,7 +2,6 @@ package operator
 
 import (
 	"context"
-	"fmt"
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/internal/consequence"
@@ -10,8 +9,8 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// This file passes warnings to operators. Package consequence finds those about single changes, and [review] those about new accounts
-// and imports.
+// This file passes warnings to operators. Package consequence finds those about single changes, accountWarning those about new
+// accounts, and package transfer those about imports.
 
 type warningsKey struct{}
 
@@ -32,47 +31,12 @@ func Warn(ctx context.Context, warnings ...string) {
 	}
 }
 
-// review collects the warnings about the lines of an import. It is not safe for concurrent use.
-type review struct {
-	*consequence.Risks
-	set      *policy.Set
-	accounts bool // a line has created an account
-}
-
-func (s *Service) newReview() *review {
-	set := s.settings.Live()
-	return &review{Risks: consequence.NewRisks(s.state, set, s.clock()), set: set}
-}
-
 // accountWarning names the guarded routes that every account passes, unless the settings say what every account may do.
-func (r *review) accountWarning() []string {
-	routes := r.set.GuardedRoutes(state.RoleOwner, new(state.Organization))
-	if r.set.SelfServiceScopes() != nil || routes == nil {
+func accountWarning(set *policy.Set) []string {
+	routes := set.GuardedRoutes(state.RoleOwner, new(state.Organization))
+	if set.SelfServiceScopes() != nil || routes == nil {
 		return nil
 	}
 	return []string{"every account has every scope in its personal organization, and so passes " + policy.NameRoutes(routes, consequence.MostRoutes) +
 		": list what every account may do in scopes.self_service, or switch to the edition 2027"}
-}
-
-// addLine adds the key or the user of an import's line, if code says that it was stored.
-func (r *review) addLine(line *importedRow, code byte) {
-	if code != state.RowDone {
-		return
-	}
-	r.accounts = r.accounts || line.row.User != nil
-	k := line.row.Key
-	if k == nil {
-		return
-	}
-	caller := fmt.Sprint("line ", line.line)
-	r.Add(caller, policy.ScopeWarning(k.Scopes, k.Owner, k.Environment))
-	r.AddKey(caller, k)
-	unlisted := r.set.Ungrantable(k.Scopes)
-	if unlisted == nil {
-		return
-	}
-	// A line without an organization means a personal one. In a dry run, an organization of the same import does not exist yet.
-	if org := r.Organization(k.OrganizationID); org == nil || !org.Seller {
-		r.Add(caller, "the key passes no rule with "+unlistedAdvice(unlisted))
-	}
 }

@@ -83,7 +83,7 @@ func checkSecondImport(e *apitest.API, p apitest.Person, field object) {
 	report := e.Import(line)
 	differs := report.Failed == 1 && report.Errors[0].Code == "differs"
 	if report.Updated != 1 && !differs {
-		e.T.Errorf("the second import reports %+v, want an update or \"differs\": see compareKey in authapi/operator/reimport.go", report)
+		e.T.Errorf("the second import reports %+v, want an update or \"differs\": see compareKey in authapi/operator/internal/transfer/reimport.go", report)
 	}
 }
 

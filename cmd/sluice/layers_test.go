@@ -62,6 +62,7 @@ var layers = []area{
 			".",
 			"explain openapi/print",
 			"account/oauth operator",
+			"operator/internal/transfer",
 			"owner",
 			"prepaid",
 			"usage",

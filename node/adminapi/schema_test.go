@@ -50,6 +50,9 @@ func indirect(typ reflect.Type) reflect.Type {
 // typeName returns "package.Type" without type arguments. This package's name is left out.
 func typeName(typ reflect.Type) string {
 	name, _, _ := strings.Cut(strings.TrimPrefix(typ.String(), "adminapi."), "[")
+	if rest, internal := strings.CutPrefix(name, "transfer."); internal {
+		return "operator." + rest // the name of its alias, from which a published schema has its name
+	}
 	return name
 }
 

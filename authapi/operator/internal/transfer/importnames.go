@@ -1,4 +1,4 @@
-package operator
+package transfer
 
 import (
 	"bytes"
@@ -21,7 +21,7 @@ const rowContestedOwner = 0xff
 
 // nameClaims follows the claims during one call of an import. An import and its dry run share this code.
 type nameClaims struct {
-	s *Service
+	importer *Importer
 	// holder returns the account that has a name, or nil.
 	holder func(username string) (*state.User, error)
 
@@ -30,8 +30,8 @@ type nameClaims struct {
 	unsent  []state.NameClaim           // what makes the difference between the state and changed
 }
 
-func (s *Service) newNameClaims(holder func(string) (*state.User, error)) *nameClaims {
-	return &nameClaims{s: s, holder: holder, changed: map[string]state.NameClaims{}}
+func (m *Importer) newNameClaims(holder func(string) (*state.User, error)) *nameClaims {
+	return &nameClaims{importer: m, holder: holder, changed: map[string]state.NameClaims{}}
 }
 
 // claimOf returns the claim of a line with these fields, or nil if the username is not valid.
@@ -106,7 +106,7 @@ func (n *nameClaims) noteBackup(lines []importedRow) error {
 // of returns the claims to a name.
 func (n *nameClaims) of(username string) (state.NameClaims, error) {
 	claims, changed := n.changed[username]
-	stored, ok := n.s.state.(cluster.NameClaims)
+	stored, ok := n.importer.State.(cluster.NameClaims)
 	if changed || !ok {
 		return claims, nil
 	}
@@ -136,7 +136,7 @@ func (n *nameClaims) apply(change state.NameClaim) error {
 		if err != nil {
 			return err
 		}
-		if holder != nil && !n.s.accounts.HasProvisionalEmail(holder) && !(state.NameClaims{}).After(change).Contest(holder) {
+		if holder != nil && !n.importer.Accounts.HasProvisionalEmail(holder) && !(state.NameClaims{}).After(change).Contest(holder) {
 			return nil // the line is about the account that has the name
 		}
 	}
@@ -152,17 +152,17 @@ func (n *nameClaims) store(ctx context.Context) error {
 	if err := n.update(); err != nil || len(n.unsent) == 0 {
 		return err
 	}
-	if level := n.s.state.Level(); level < state.Level10 {
+	if level := n.importer.State.Level(); level < state.Level10 {
 		// A rise ends the way back from an upgrade. A namesake is worth that, but not every mistake in a line.
 		if contested, err := n.anyContested(); err != nil || !contested {
 			return err
 		}
-		if err := n.s.cluster.NeedLevel(ctx, asOperator, level, state.Level10); err != nil {
+		if err := n.importer.Cluster.NeedLevel(ctx, asOperator, level, state.Level10); err != nil {
 			return err
 		}
 	}
 	for changes := range slices.Chunk(n.unsent, importRows) {
-		if _, err := n.s.cluster.Propose(ctx, state.ClaimNames{Changes: changes}); err != nil {
+		if _, err := n.importer.Cluster.Propose(ctx, state.ClaimNames{Changes: changes}); err != nil {
 			return err
 		}
 	}
@@ -188,7 +188,7 @@ func (n *nameClaims) refusal(username string) (byte, error) {
 	switch holder, err := n.holder(username); {
 	case err != nil || holder == nil: // if it were proposed, a namesake could register first
 		return state.RowNoOwner, err
-	case n.s.accounts.HasProvisionalEmail(holder): // in a dry run, it still has the claim's address
+	case n.importer.Accounts.HasProvisionalEmail(holder): // in a dry run, it still has the claim's address
 		return state.RowLockedOwner, nil
 	case claims.Contest(holder):
 		return rowContestedOwner, nil

@@ -1,4 +1,4 @@
-package operator
+package transfer
 
 import (
 	"cmp"
@@ -15,7 +15,7 @@ import (
 // importRun applies the lines of one call while they are read: the cluster works on some commands as the next is being filled.
 // Commands under way do not depend on each other, so their order does not matter: a key waits for the users of lines before it.
 type importRun struct {
-	Importer
+	*Importer
 	ctx    context.Context // ends with the call, or with the first command that failed; nothing is proposed afterwards
 	cancel context.CancelCauseFunc
 	slots  chan struct{} // an element for each command under way
@@ -47,11 +47,11 @@ type importRun struct {
 const importTimeout = time.Minute
 
 // applyImport is Import without dryRun.
-func (m Importer) applyImport(ctx context.Context, r io.Reader, firstLine int, report *ImportReport, keys *review) error {
-	if err := m.s.catchUpOnLocked(); err != nil {
+func (m *Importer) applyImport(ctx context.Context, r io.Reader, firstLine int, report *ImportReport, keys *review) error {
+	if err := m.CatchUpOnLocked(); err != nil {
 		return err
 	}
-	run := &importRun{Importer: m, slots: make(chan struct{}, importsAtOnce), report: report, review: keys, claims: m.s.newNameClaims(m.s.state.UserByName)}
+	run := &importRun{Importer: m, slots: make(chan struct{}, importsAtOnce), report: report, review: keys, claims: m.newNameClaims(m.State.UserByName)}
 	run.ctx, run.cancel = context.WithCancelCause(ctx)
 	defer run.cancel(nil)
 	err := m.readImport(r, firstLine, run.take)
@@ -82,7 +82,7 @@ func (m Importer) applyImport(ctx context.Context, r io.Reader, firstLine int, r
 	}
 	run.held, run.early = append(run.early, run.held...), nil
 	if run.ctx.Err() == nil && slices.ContainsFunc(run.held, namesOwner) { // another node may have imported the users
-		if err := m.s.cluster.CatchUpToWrite(); err != nil {
+		if err := m.Cluster.CatchUpToWrite(); err != nil {
 			return err
 		}
 	}
@@ -97,7 +97,7 @@ func (m Importer) applyImport(ctx context.Context, r io.Reader, firstLine int, r
 	if err := context.Cause(run.ctx); err != nil || len(run.existing) == 0 {
 		return err
 	}
-	if err := m.s.cluster.CatchUpToWrite(); err != nil {
+	if err := m.Cluster.CatchUpToWrite(); err != nil {
 		return err
 	}
 	return m.newReimport(report, false).apply(ctx, run.existing)
@@ -180,12 +180,12 @@ func (r *importRun) send() {
 		defer cancel()
 		prepared := ctx
 		if slices.ContainsFunc(batch, isKeyOfDefault) {
-			if prepared, err = r.s.withOrganization(ctx, r.by, state.DefaultOrgID); err != nil {
+			if prepared, err = r.WithOrganization(ctx, state.DefaultOrgID); err != nil {
 				r.cancel(err)
 				return
 			}
 		}
-		result, err := r.s.cluster.Propose(prepared, cmd)
+		result, err := r.Cluster.Propose(prepared, cmd)
 		if err == nil && len(result.Rows) != len(batch) {
 			err = fmt.Errorf("import: %d results for %d rows", len(result.Rows), len(batch))
 		}
@@ -218,7 +218,7 @@ func (r *importRun) settle(line *importedRow, code byte) error {
 		return nil
 	}
 	r.claims.noteResult(line, code)
-	code, again, err := r.s.settleUser(line, code, nil)
+	code, again, err := r.settleUser(line, code, nil)
 	switch {
 	case err != nil:
 		return err
@@ -242,7 +242,7 @@ func (r *importRun) owned(batch []importedRow) ([]importedRow, error) {
 			rows = append(rows, *line)
 			continue
 		}
-		owner, err := r.s.ownerOf(line)
+		owner, err := r.ownerOf(line)
 		var refusal byte
 		if err == nil && owner == nil && namesOwner(*line) {
 			refusal, err = r.claims.refusal(line.row.Owner)

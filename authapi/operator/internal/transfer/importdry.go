@@ -1,4 +1,4 @@
-package operator
+package transfer
 
 import (
 	"bytes"
@@ -16,7 +16,7 @@ const ImportPiece = 20_000
 
 // dryImport predicts what an import would do, from the current state and from what its earlier lines would add.
 type dryImport struct {
-	s      *Service
+	*Importer
 	report *ImportReport
 	review *review
 	claims *nameClaims
@@ -34,12 +34,12 @@ type dryImport struct {
 }
 
 // tryImport is Import with dryRun. It holds the rows of one piece at a time.
-func (m Importer) tryImport(ctx context.Context, r io.Reader, firstLine int, report *ImportReport, keys *review) error {
+func (m *Importer) tryImport(ctx context.Context, r io.Reader, firstLine int, report *ImportReport, keys *review) error {
 	d := dryImport{
-		s: m.s, report: report, review: keys, again: m.newReimport(report, true),
+		Importer: m, report: report, review: keys, again: m.newReimport(report, true),
 		coming: map[string]string{}, personal: map[string]string{}, hashes: map[[32]byte]string{}, ids: map[string]bool{},
 	}
-	d.claims = m.s.newNameClaims(d.holder)
+	d.claims = m.newNameClaims(d.holder)
 	d.owners = newOwnerImport(m, report)
 	d.owners.dryRun, d.owners.coming = true, d.ids
 	piece := 0
@@ -85,7 +85,7 @@ func (d *dryImport) flush(ctx context.Context) error {
 		}
 		for i := range users {
 			d.claims.noteResult(&users[i], codes[i])
-			switch code, again, err := d.s.settleUser(&users[i], codes[i], d.coming); {
+			switch code, again, err := d.settleUser(&users[i], codes[i], d.coming); {
 			case err != nil:
 				return err
 			case again:
@@ -125,11 +125,11 @@ func (d *dryImport) count(line *importedRow, code byte) {
 
 // addUser returns what the state machine would say, and notes a user who would be added.
 func (d *dryImport) addUser(line *importedRow) (byte, error) {
-	user, person, s := line.row.User, personKey(line.row.User), d.s
+	user, person := line.row.User, personKey(line.row.User)
 	if email := d.coming[user.Username]; email != "" {
 		return map[bool]byte{true: state.RowExists, false: state.RowUsernameTaken}[email == person], nil
 	}
-	old, err := s.state.UserByName(user.Username)
+	old, err := d.State.UserByName(user.Username)
 	switch {
 	case err != nil:
 		return 0, err
@@ -138,19 +138,19 @@ func (d *dryImport) addUser(line *importedRow) (byte, error) {
 	case old != nil:
 		return state.RowUsernameTaken, nil
 	}
-	if was, err := s.state.WasUsername(user.Username); err != nil || was {
+	if was, err := d.State.WasUsername(user.Username); err != nil || was {
 		return state.RowUsernameTaken, err
 	}
-	old, err = s.state.UserByEmail(user.Email)
+	old, err = d.State.UserByEmail(user.Email)
 	held := old != nil && !line.row.Take.Takes(old)
 	if err != nil || held || d.coming[user.Email] != "" {
 		return state.RowEmailTaken, err
 	}
 	if line.givesID {
-		if old, err = s.state.User(user.ID); err != nil || old != nil || d.ids[user.ID] {
+		if old, err = d.State.User(user.ID); err != nil || old != nil || d.ids[user.ID] {
 			return state.RowConflict, err
 		}
-		if org, err := s.state.Organization(user.PersonalOrg); err != nil || org != nil || d.ids[user.PersonalOrg] {
+		if org, err := d.State.Organization(user.PersonalOrg); err != nil || org != nil || d.ids[user.PersonalOrg] {
 			return state.RowConflict, err
 		}
 		d.ids[user.ID], d.ids[user.PersonalOrg] = true, true
@@ -179,7 +179,7 @@ func (d *dryImport) addKey(line *importedRow) (byte, error) {
 	if err != nil || org == "" {
 		return state.RowNoOwner, err
 	}
-	old, err := d.s.state.KeyByHash(hash)
+	old, err := d.State.KeyByHash(hash)
 	switch {
 	case err != nil:
 		return 0, err
@@ -189,7 +189,7 @@ func (d *dryImport) addKey(line *importedRow) (byte, error) {
 		return state.RowKeyTaken, nil
 	}
 	if line.givesID {
-		if old, err = d.s.state.Key(key.ID); err != nil || old != nil || d.ids[key.ID] {
+		if old, err = d.State.Key(key.ID); err != nil || old != nil || d.ids[key.ID] {
 			return state.RowConflict, err
 		}
 		d.ids[key.ID] = true
@@ -203,7 +203,7 @@ func (d *dryImport) holder(username string) (*state.User, error) {
 	if email := d.coming[username]; email != "" {
 		return &state.User{Username: username, Email: email, PersonalOrg: d.personal[username]}, nil
 	}
-	return d.s.state.UserByName(username)
+	return d.State.UserByName(username)
 }
 
 // organizationOf returns the organization that a key's line names by an id or an address, or "" if there is none.
@@ -212,13 +212,13 @@ func (d *dryImport) organizationOf(line *importedRow) (string, error) {
 		if d.ids[id] && ownID(id, web.IDOrganization) {
 			return id, nil
 		}
-		org, err := organization.Read(d.s.state, id)
+		org, err := organization.Read(d.State, id)
 		if err != nil || org == nil || org.DeletedAt != 0 {
 			return "", err
 		}
 		return id, nil
 	}
-	switch owner, err := d.s.ownerOf(line); {
+	switch owner, err := d.ownerOf(line); {
 	case err != nil:
 		return "", err
 	case owner != nil && owner.DeletedAt == 0:

@@ -1,4 +1,4 @@
-package operator
+package transfer
 
 import (
 	"context"
@@ -15,12 +15,12 @@ import (
 const keysPerEvent = 100
 
 // events returns the audit event of a change that an import makes to an existing record.
-func (m Importer) events(name, org, subjectType, subjectID string, detail ...string) []state.AuditEvent {
-	return []state.AuditEvent{m.by.event(m.s.clock(), name, org, subjectType, subjectID, append(detail, "reason", "import")...)}
+func (m *Importer) events(name, org, subjectType, subjectID string, detail ...string) []state.AuditEvent {
+	return []state.AuditEvent{m.Event(m.Clock(), name, org, subjectType, subjectID, append(detail, "reason", "import")...)}
 }
 
 // auditKeys tells each organization which keys a command has added to it. codes are the command's results.
-func (m Importer) auditKeys(ctx context.Context, rows []state.ImportRow, codes string) error {
+func (m *Importer) auditKeys(ctx context.Context, rows []state.ImportRow, codes string) error {
 	ids := map[[2]string][]string{} // by organization and scopes
 	for i, row := range rows {
 		if row.Key == nil || codes[i] != state.RowDone {
@@ -36,7 +36,7 @@ func (m Importer) auditKeys(ctx context.Context, rows []state.ImportRow, codes s
 	var events []state.AuditEvent
 	for group, all := range ids {
 		for some := range slices.Chunk(all, keysPerEvent) {
-			events = append(events, m.by.event(m.s.clock(), "api_key.imported", group[0], cluster.KindKey, some[0],
+			events = append(events, m.Event(m.Clock(), "api_key.imported", group[0], cluster.KindKey, some[0],
 				"api_keys", strconv.Itoa(len(some)), "scopes", group[1], "ids", strings.Join(some, " ")))
 		}
 	}
@@ -45,15 +45,15 @@ func (m Importer) auditKeys(ctx context.Context, rows []state.ImportRow, codes s
 
 // auditedOrganization returns the organization whose log names an imported key. The personal keys of users who sell nothing go to
 // the operators' log (""), because a million users would otherwise bring a million events.
-func (m Importer) auditedOrganization(row state.ImportRow) (string, error) {
+func (m *Importer) auditedOrganization(row state.ImportRow) (string, error) {
 	if row.Owner == "" {
 		return row.Key.OrganizationID, nil
 	}
-	user, err := m.s.state.UserByName(row.Owner)
+	user, err := m.State.UserByName(row.Owner)
 	if user == nil {
 		return "", err
 	}
-	org, err := m.s.state.Organization(user.PersonalOrg)
+	org, err := m.State.Organization(user.PersonalOrg)
 	if org == nil || !org.Seller {
 		return "", err
 	}
@@ -61,16 +61,16 @@ func (m Importer) auditedOrganization(row state.ImportRow) (string, error) {
 }
 
 // auditOwners tells each organization how many owners it has got.
-func (m Importer) auditOwners(ctx context.Context, added map[string]int) error {
+func (m *Importer) auditOwners(ctx context.Context, added map[string]int) error {
 	var events []state.AuditEvent
 	for _, org := range slices.Sorted(maps.Keys(added)) {
-		events = append(events, m.by.event(m.s.clock(), "owner.imported", org, cluster.KindOrganization, org, "owners", strconv.Itoa(added[org])))
+		events = append(events, m.Event(m.Clock(), "owner.imported", org, cluster.KindOrganization, org, "owners", strconv.Itoa(added[org])))
 	}
 	return m.appendAudit(ctx, events)
 }
 
 // appendAudit records events, with as many commands as their size requires.
-func (m Importer) appendAudit(ctx context.Context, events []state.AuditEvent) error {
+func (m *Importer) appendAudit(ctx context.Context, events []state.AuditEvent) error {
 	for len(events) > 0 {
 		n := 0
 		for size := 0; n < len(events); n++ {
@@ -82,7 +82,7 @@ func (m Importer) appendAudit(ctx context.Context, events []state.AuditEvent) er
 				break
 			}
 		}
-		if _, err := m.s.cluster.Propose(ctx, state.AppendAudit{Events: events[:n]}); err != nil {
+		if _, err := m.Cluster.Propose(ctx, state.AppendAudit{Events: events[:n]}); err != nil {
 			return err
 		}
 		events = events[n:]

@@ -1,4 +1,4 @@
-package operator
+package transfer
 
 import (
 	"cmp"
@@ -46,7 +46,7 @@ func (r *ImportReport) compared(line int, record string, d difference) {
 // reimport handles the lines of users and keys that exist. It applies what takes access away, and a first password. It refuses every
 // other difference, because the record may have been changed here on purpose. An import and its dry run share this code.
 type reimport struct {
-	Importer
+	*Importer
 	report *ImportReport
 	dryRun bool
 	// planned holds the records that the state does not show yet, by identity. Encoded rows take a third of the memory.
@@ -54,7 +54,7 @@ type reimport struct {
 	changes [][]state.Command // those of one line are proposed in order
 }
 
-func (m Importer) newReimport(report *ImportReport, dryRun bool) *reimport {
+func (m *Importer) newReimport(report *ImportReport, dryRun bool) *reimport {
 	return &reimport{Importer: m, report: report, dryRun: dryRun, planned: map[string][]byte{}}
 }
 
@@ -74,11 +74,11 @@ func (r *reimport) plan(row state.ImportRow) (err error) {
 
 // find returns the record that a line meets. The row is empty if there is none.
 func (r *reimport) find(line state.ImportRow) (old state.ImportRow, err error) {
-	from := r.s.state
+	from := r.State
 	if encoded := r.planned[identity(line)]; encoded != nil {
 		err = state.Unmarshal(encoded, &old)
 	} else if line.Key == nil {
-		if old.User, err = r.s.storedUser(line); old.User != nil {
+		if old.User, err = r.storedUser(line); old.User != nil {
 			old.Organization, err = from.Organization(old.User.PersonalOrg)
 		}
 	} else if old.Key, err = from.KeyByHash([32]byte(line.Key.Hash)); old.Key != nil {
@@ -110,7 +110,7 @@ func (r *reimport) add(line *importedRow) error {
 	old, err := r.find(line.row)
 	var revocable, deleted bool
 	if err == nil && old.Key != nil && line.revokes() {
-		revocable, deleted, err = cluster.Revocable(r.s.state, old.Key)
+		revocable, deleted, err = cluster.Revocable(r.State, old.Key)
 	}
 	var cmds []state.Command
 	switch gone := old.Organization == nil && (old.Key == nil || old.Key.RevokedAt != 0); {
@@ -157,7 +157,7 @@ func (r *reimport) send(ctx context.Context) error {
 	}
 	cluster.Concurrently(indexes, func(i int) {
 		for _, cmd := range changes[i] {
-			if _, err := r.s.cluster.Propose(ctx, cmd); !cluster.RefusedWith(err, state.CodeNotFound) { // it has ended meanwhile
+			if _, err := r.Cluster.Propose(ctx, cmd); !cluster.RefusedWith(err, state.CodeNotFound) { // it has ended meanwhile
 				failures[i] = cmp.Or(failures[i], err)
 			}
 		}
@@ -167,12 +167,12 @@ func (r *reimport) send(ctx context.Context) error {
 
 // revokeKey counts the line of a revoked key, and returns its command. deleted is as in cluster.Revocable.
 func (r *reimport) revokeKey(key *state.APIKey, deleted bool) (state.Command, error) {
-	org, err := r.s.state.Organization(key.OrganizationID)
+	org, err := r.State.Organization(key.OrganizationID)
 	if err != nil {
 		return nil, err
 	}
 	r.report.Updated++
-	key.RevokedAt = r.s.clock().UnixMilli()
+	key.RevokedAt = r.Clock().UnixMilli()
 	cmd := state.RevokeKey{
 		KeyID: key.ID, Actor: asOperator, At: key.RevokedAt,
 		Audit: r.events("api_key.revoked", key.OrganizationID, cluster.KindKey, key.ID, "name", key.Name),
@@ -181,8 +181,8 @@ func (r *reimport) revokeKey(key *state.APIKey, deleted bool) (state.Command, er
 	case deleted:
 		return state.RevokeDeletedKey{KeyID: key.ID, Audit: cmd.Audit}, nil
 	case org != nil && org.DeletedAt != 0: // an operator cannot be the actor there
-		return withoutActor(key, cmd), nil
-	case r.s.state.Level() < state.KeyFamilyLevel:
+		return r.WithoutActor(key, cmd), nil
+	case r.State.Level() < state.KeyFamilyLevel:
 		return cmd, nil
 	}
 	return state.RevokeKeyAndSuspend(cmd), nil
@@ -206,7 +206,7 @@ func (r *reimport) compareKey(line *importedRow, stored state.ImportRow) []state
 	switchedOff := slices.Contains([]string{state.ByOrganization, state.ByOperator, state.ByLeak}, old.DisabledBy)
 	if disable := key.DisabledBy != ""; d.note("enabled", disable != switchedOff, disable) {
 		cmd.Enabled, old.DisabledBy = new(false), key.DisabledBy
-		cmd.ForOrganization = key.DisabledBy != state.ByOperator && r.s.state.Level() >= state.RecoveryLevel
+		cmd.ForOrganization = key.DisabledBy != state.ByOperator && r.State.Level() >= state.RecoveryLevel
 	}
 	if d.note("expires_at", key.ExpiresAt/1000 != old.ExpiresAt/1000, state.Sooner(key.ExpiresAt, old.ExpiresAt) == key.ExpiresAt) {
 		cmd.ExpiresAt, old.ExpiresAt = &key.ExpiresAt, key.ExpiresAt
@@ -235,7 +235,7 @@ func (r *reimport) surelyNames(line *importedRow, user *state.User) (bool, error
 	if !line.made && line.row.User.Username == user.Username {
 		return true, nil
 	}
-	identities, err := r.s.state.IdentitiesOf(user.ID)
+	identities, err := r.State.IdentitiesOf(user.ID)
 	return len(identities) == 0 && user.FirstEmail == "" && user.Unclaimed != state.UnclaimedCreated, err
 }
 
@@ -251,7 +251,7 @@ func (r *reimport) compareUser(line *importedRow, stored state.ImportRow, sure b
 	// A stranger may have registered the account, and the line's word would make the address the stranger's.
 	d.note("email_verified", user.EmailVerified && !old.EmailVerified, false)
 	unverify := line.has("email_verified") && !user.EmailVerified && old.EmailVerified
-	if d.note("email_verified", unverify && r.s.state.Level() >= state.Level11, sure) {
+	if d.note("email_verified", unverify && r.State.Level() >= state.Level11, sure) {
 		old.EmailVerified = false
 		cmds = append(cmds, state.SetEmail{
 			UserID: old.ID, OldEmail: old.Email, NewEmail: old.Email, Unverify: true,
@@ -262,7 +262,7 @@ func (r *reimport) compareUser(line *importedRow, stored state.ImportRow, sure b
 	if d.note("password_hash", !same, sure && old.PasswordHash == "" && old.DisabledAt == 0) {
 		old.PasswordHash = user.PasswordHash
 		cmds = append(cmds, state.SetPassword{
-			UserID: old.ID, NewHash: user.PasswordHash, At: r.s.clock().UnixMilli(),
+			UserID: old.ID, NewHash: user.PasswordHash, At: r.Clock().UnixMilli(),
 			Audit: r.events("user.password_changed", old.PersonalOrg, cluster.KindUser, old.ID),
 		})
 	}
@@ -271,7 +271,7 @@ func (r *reimport) compareUser(line *importedRow, stored state.ImportRow, sure b
 	if disable := user.DisabledAt != 0; d.note("disabled_at", line.has("disabled_at") && disable != (old.DisabledAt != 0), disable) {
 		old.DisabledAt, old.KeepSellerKeys = user.DisabledAt, user.KeepSellerKeys
 		cmds = append(cmds, state.SetUserDisabled{
-			UserID: old.ID, Disabled: true, At: r.s.clock().UnixMilli(), Reason: account.EndDisabled, KeepSellerKeys: user.KeepSellerKeys,
+			UserID: old.ID, Disabled: true, At: r.Clock().UnixMilli(), Reason: account.EndDisabled, KeepSellerKeys: user.KeepSellerKeys,
 			Audit: r.events("user.disabled", old.PersonalOrg, cluster.KindUser, old.ID),
 		})
 	}

@@ -1,4 +1,4 @@
-package operator
+package transfer
 
 import (
 	"encoding/json"

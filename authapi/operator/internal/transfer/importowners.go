@@ -1,4 +1,4 @@
-package operator
+package transfer
 
 import (
 	"cmp"
@@ -47,7 +47,7 @@ func (l *importLine) ownerFields() *owner.Fields {
 
 // ownerImport applies the lines of sellers and owners in their order, or predicts what they would do.
 type ownerImport struct {
-	Importer
+	*Importer
 	owners *owner.Service
 	report *ImportReport
 	dryRun bool
@@ -64,9 +64,9 @@ type ownerImport struct {
 	spending []importedRow
 }
 
-func newOwnerImport(m Importer, report *ImportReport) *ownerImport {
+func newOwnerImport(m *Importer, report *ImportReport) *ownerImport {
 	return &ownerImport{
-		Importer: m, owners: m.s.cfg.Owners, report: report, orgs: map[string]*state.Organization{}, seen: map[[2]string]*state.Owner{},
+		Importer: m, owners: m.Owners, report: report, orgs: map[string]*state.Organization{}, seen: map[[2]string]*state.Owner{},
 	}
 }
 
@@ -101,7 +101,7 @@ func (m *ownerImport) suspend(ctx context.Context, line *importedRow) error {
 		return err
 	}
 	if !m.dryRun {
-		if _, err := m.s.setDisabled(ctx, m.by, org.ID, true, ""); err != nil {
+		if err := m.Disable(ctx, org.ID); err != nil {
 			return err
 		}
 	}
@@ -170,7 +170,7 @@ func (m *ownerImport) prepared(ctx context.Context, ofDefault bool) (context.Con
 	if err != nil || !ofDefault {
 		return ctx, err
 	}
-	return m.s.withOrganization(ctx, m.by, state.DefaultOrgID)
+	return m.WithOrganization(ctx, state.DefaultOrgID)
 }
 
 // addTerms makes an organization a seller, and gives it overrides unless it has some.
@@ -199,7 +199,7 @@ func (m *ownerImport) addTerms(ctx context.Context, org *state.Organization, lin
 		if err != nil {
 			return err
 		}
-		event := m.by.event(m.owners.Clock(), "organization.updated", org.ID, cluster.KindOrganization, org.ID,
+		event := m.Event(m.owners.Clock(), "organization.updated", org.ID, cluster.KindOrganization, org.ID,
 			"seller", strconv.FormatBool(org.Seller), "overrides", m.describe(org.Overrides))
 		cmd := state.SetOrgTerms{OrganizationID: org.ID, Seller: &org.Seller, Overrides: &org.Overrides, Audit: []state.AuditEvent{event}}
 		if _, err := m.owners.Cluster.Propose(ctx, cmd); err != nil {

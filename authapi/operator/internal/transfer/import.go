@@ -1,4 +1,4 @@
-package operator
+package transfer
 
 import (
 	"bufio"
@@ -149,24 +149,10 @@ type importedRow struct {
 //
 // Errors: those of r, state.ErrUnavailable and state.ErrUnknown. Lines are applied while later ones are read, so some may have
 // been applied before an error. It is safe to send all lines again.
-func (s *Service) Import(ctx context.Context, r io.Reader, firstLine int, dryRun bool) (ImportReport, error) {
-	return NewImporter(s, Operator{}).Import(ctx, r, firstLine, dryRun)
-}
-
-// Importer imports in the name of an operator.
-type Importer struct {
-	s  *Service
-	by Operator
-}
-
-// NewImporter returns an Importer whose audit events name by.
-func NewImporter(s *Service, by Operator) Importer { return Importer{s, by} }
-
-// Import is [Service.Import].
-func (m Importer) Import(ctx context.Context, r io.Reader, firstLine int, dryRun bool) (ImportReport, error) {
+func (m *Importer) Import(ctx context.Context, r io.Reader, firstLine int, dryRun bool) (ImportReport, error) {
 	report := ImportReport{Errors: []ImportError{}, Names: []GeneratedName{}}
 	ctx = cluster.WithWatcher(ctx, nil) // the review sums up the lines
-	keys := m.s.newReview()
+	keys := m.newReview()
 	var err error
 	if dryRun {
 		err = m.tryImport(ctx, r, firstLine, &report, keys)
@@ -174,9 +160,9 @@ func (m Importer) Import(ctx context.Context, r io.Reader, firstLine int, dryRun
 		err = m.applyImport(ctx, r, firstLine, &report, keys)
 	}
 	report.sort()
-	Warn(ctx, keys.Warnings()...)
+	m.Warn(ctx, keys.Warnings()...)
 	if keys.accounts {
-		Warn(ctx, keys.accountWarning()...)
+		m.Warn(ctx, m.AccountWarning(keys.set)...)
 	}
 	return report, err
 }
@@ -210,7 +196,7 @@ func (r *ImportReport) fail(line int, code, detail string) {
 }
 
 // readImport calls each for every line, in order, with its row or what is wrong with it.
-func (m Importer) readImport(r io.Reader, firstLine int, each func(line importedRow, wrong string) error) error {
+func (m *Importer) readImport(r io.Reader, firstLine int, each func(line importedRow, wrong string) error) error {
 	lines := bufio.NewReaderSize(r, maxBackupLine)
 	if firstLine == 1 {
 		head, _ := lines.Peek(importfile.HeadSize) // a read error shows again at the first line
@@ -233,7 +219,7 @@ func (m Importer) readImport(r io.Reader, firstLine int, each func(line imported
 		if text = bytes.TrimSpace(bytes.TrimPrefix(text, []byte(textfile.Mark))); len(text) > 0 || long {
 			line, detail := importedRow{line: number}, lineTooLong
 			if !long {
-				line, detail = m.s.importRow(text)
+				line, detail = m.importRow(text)
 				line.line = number
 			}
 			if detail != "" {
@@ -268,7 +254,7 @@ func ownID(id, kind string) bool {
 }
 
 // importRow makes a row of a line; detail says what is wrong with it.
-func (s *Service) importRow(text []byte) (row importedRow, detail string) {
+func (m *Importer) importRow(text []byte) (row importedRow, detail string) {
 	var l importLine
 	switch detail = importfile.DecodeLine(text, &l); {
 	case detail == "" && l.Record != nil:
@@ -289,7 +275,7 @@ func (s *Service) importRow(text []byte) (row importedRow, detail string) {
 	case l.Type == "organization", l.Type == "member":
 		return importedRow{leftOut: true}, ""
 	}
-	now := s.clock()
+	now := m.Clock()
 	created := now.UnixMilli()
 	if l.CreatedAt != "" {
 		if created, detail = importfile.ParseTime(l.CreatedAt); detail != "" {
@@ -300,9 +286,9 @@ func (s *Service) importRow(text []byte) (row importedRow, detail string) {
 		return row, "id: must be a Sluice id of this kind; omit it to get a new one"
 	}
 	if l.Type == "user" {
-		row, detail = s.importUserRow(&l, fields, created)
+		row, detail = m.importUserRow(&l, fields, created)
 	} else {
-		row, detail = s.importKeyRow(&l, created)
+		row, detail = m.importKeyRow(&l, created)
 	}
 	row.fields = slices.DeleteFunc(fields, func(name string) bool {
 		return (name == "id" && l.ID == "") || (name == "personal_organization_id" && l.PersonalOrg == "") ||
@@ -312,12 +298,12 @@ func (s *Service) importRow(text []byte) (row importedRow, detail string) {
 }
 
 // revokedKeyRow makes a row of the line of a revoked key. Such a row is never stored. Its hash alone says which key it revokes.
-func (s *Service) revokedKeyRow(l *importLine) (row importedRow, detail string) {
+func (m *Importer) revokedKeyRow(l *importLine) (row importedRow, detail string) {
 	key := new(state.APIKey)
 	switch key.RevokedAt, detail = importfile.ParseTime(l.RevokedAt); {
 	case detail != "":
 		return row, "revoked_at: " + detail
-	case key.RevokedAt > s.clock().Add(time.Minute).UnixMilli(): // clocks differ
+	case key.RevokedAt > m.Clock().Add(time.Minute).UnixMilli(): // clocks differ
 		return row, "revoked_at: is in the future; use expires_at for a key that still works"
 	}
 	key.Hash, detail = l.keyHash()
@@ -327,18 +313,18 @@ func (s *Service) revokedKeyRow(l *importLine) (row importedRow, detail string) 
 // revokes reports whether the line is that of a revoked key.
 func (l *importedRow) revokes() bool { return l.row.Key != nil && l.row.Key.RevokedAt != 0 }
 
-func (s *Service) importKeyRow(l *importLine, created int64) (row importedRow, detail string) {
+func (m *Importer) importKeyRow(l *importLine, created int64) (row importedRow, detail string) {
 	exported := l.CreatedBy != nil
 	switch {
 	case exported && l.SHA256 == "" && l.Key == nil:
 		return importedRow{leftOut: true, unhashed: true}, ""
 	case l.RevokedAt != "":
-		return s.revokedKeyRow(l)
+		return m.revokedKeyRow(l)
 	}
 	name, wrong := web.CheckName(l.Name)
 	key := state.APIKey{ID: l.ID, Name: name, Prefix: l.Prefix, Environment: l.Environment, CreatedAt: created, OrganizationID: l.OrganizationID}
 	if key.ID == "" {
-		key.ID = web.NewID(web.IDKey, s.clock())
+		key.ID = web.NewID(web.IDKey, m.Clock())
 	}
 	if key.Hash, detail = l.keyHash(); detail != "" {
 		return row, detail
@@ -352,7 +338,7 @@ func (s *Service) importKeyRow(l *importLine, created int64) (row importedRow, d
 	if web.Printable(key.Prefix) != key.Prefix {
 		return row, "prefix: must be printable ASCII: the first characters of the key"
 	}
-	if key.Scopes, wrong = s.settings.Live().CheckScopes(l.Scopes); wrong != "" {
+	if key.Scopes, wrong = m.Settings.Live().CheckScopes(l.Scopes); wrong != "" {
 		return row, "scopes: " + wrong
 	}
 	switch key.Environment {
@@ -376,15 +362,15 @@ func (s *Service) importKeyRow(l *importLine, created int64) (row importedRow, d
 	// The limit of an exported key may be a customer's own wish, which the plan has capped so far.
 	uncapped := l.RateLimit != nil && (!exported || l.RateLimitByOperator)
 	if l.RateLimit != nil {
-		if fields := organization.CheckRateLimit(*l.RateLimit, s.state.Level()); len(fields) > 0 {
+		if fields := organization.CheckRateLimit(*l.RateLimit, m.State.Level()); len(fields) > 0 {
 			return row, fields[0].Field + ": " + fields[0].Detail
 		}
 		key.RateLimit, key.RateWindow = l.RateLimit.Limit, l.RateLimit.RateWindow()
 	}
-	if wrong = l.fillKey(&key, s.state.Level()); wrong != "" {
+	if wrong = l.fillKey(&key, m.State.Level()); wrong != "" {
 		return row, wrong
 	}
-	if uncapped && s.state.Level() < state.RecoveryLevel {
+	if uncapped && m.State.Level() < state.RecoveryLevel {
 		return row, "rate_limit: cannot be imported until all nodes run this version; or leave it out, and use `sluice key set-limit`"
 	}
 	owner := ""

@@ -1,4 +1,4 @@
-package operator
+package transfer
 
 import (
 	"cmp"
@@ -23,19 +23,19 @@ type GeneratedName struct {
 }
 
 // importUserRow makes a row of a user's line; detail says what is wrong with it.
-func (s *Service) importUserRow(l *importLine, fields []string, created int64) (line importedRow, detail string) {
+func (m *Importer) importUserRow(l *importLine, fields []string, created int64) (line importedRow, detail string) {
 	metadata, detail := organization.ReadMetadata(l.Metadata)
 	if detail != "" {
 		return line, "metadata: " + detail
 	}
-	if metadata != "" && organization.NeedLevel(s.state.Level()) != nil {
+	if metadata != "" && organization.NeedLevel(m.State.Level()) != nil {
 		return line, "metadata: cannot be imported until all nodes run this version"
 	}
 	verified := valueOf(l.Verified)
-	if verified && s.state.Level() < state.Level10 {
+	if verified && m.State.Level() < state.Level10 {
 		return line, "email_verified: cannot be imported until all nodes run this version"
 	}
-	now := s.clock()
+	now := m.Clock()
 	user := state.User{ID: l.ID, EmailVerified: verified, CreatedAt: created, PersonalOrg: l.PersonalOrg}
 	if user.ID == "" {
 		user.ID = web.NewID(web.IDUser, now)
@@ -53,13 +53,13 @@ func (s *Service) importUserRow(l *importLine, fields []string, created int64) (
 	case ok:
 	case !lostEmail:
 		return line, "email: must be an e-mail address"
-	case s.state.Level() < state.Level11:
+	case m.State.Level() < state.Level11:
 		return line, "email: a user without an address cannot be imported until all nodes run this version"
 	default:
 		user.Email = ""
 	}
 	if !web.IsASCII(user.Email) { // an account of an earlier version may have it in another form
-		if old, err := s.accounts.UserWithEmail(user.Email); err == nil && old != nil {
+		if old, err := m.Accounts.UserWithEmail(user.Email); err == nil && old != nil {
 			user.Email = old.Email
 		}
 	}
@@ -68,13 +68,13 @@ func (s *Service) importUserRow(l *importLine, fields []string, created int64) (
 	}
 	if l.PasswordHash != "" {
 		var wrong string
-		if user.PasswordHash, wrong = s.passwords.ImportedHash(l.PasswordHash); wrong != "" {
+		if user.PasswordHash, wrong = m.Passwords.ImportedHash(l.PasswordHash); wrong != "" {
 			return line, "password_hash: " + wrong
 		}
-		s.passwords.Learn(user.PasswordHash)
+		m.Passwords.Learn(user.PasswordHash)
 	}
 	lacksItsHash := l.PasswordHash == "" && string(l.HasPassword) == "true"
-	if lacksItsHash && s.state.Level() >= state.Level7 {
+	if lacksItsHash && m.State.Level() >= state.Level7 {
 		user.Unclaimed = state.UsedElsewhere
 	}
 	if l.DisabledAt != "" {
@@ -87,7 +87,7 @@ func (s *Service) importUserRow(l *importLine, fields []string, created int64) (
 	case !user.KeepSellerKeys:
 	case user.DisabledAt == 0:
 		return line, "keep_seller_keys: needs disabled_at"
-	case s.state.Level() < state.Level12:
+	case m.State.Level() < state.Level12:
 		return line, "keep_seller_keys: cannot be imported until all nodes run this version"
 	}
 	line.row.User, line.givesID = &user, l.ID != "" || l.PersonalOrg != ""
@@ -104,20 +104,20 @@ func personKey(user *state.User) string {
 }
 
 // avoidLocked keeps a row from resolving to a locked account, and lets a new user take such an account's address.
-func (m Importer) avoidLocked(row *state.ImportRow) (err error) {
-	row.SkipLocked = m.s.accounts.ProvisionalEmails()
+func (m *Importer) avoidLocked(row *state.ImportRow) (err error) {
+	row.SkipLocked = m.Accounts.ProvisionalEmails()
 	if row.User != nil {
-		row.Take, err = m.s.transferEmail(m.by, row.User, row.User.Email, "reason", "import")
+		row.Take, err = m.TransferEmail(row.User, row.User.Email, "reason", "import")
 	}
 	return err
 }
 
 // storedUser returns the account of the person in a user's row, or nil.
-func (s *Service) storedUser(row state.ImportRow) (user *state.User, err error) {
+func (m *Importer) storedUser(row state.ImportRow) (user *state.User, err error) {
 	if row.User.Email == "" {
-		user, err = s.state.User(row.User.ID)
+		user, err = m.State.User(row.User.ID)
 	} else {
-		user, err = s.state.UserByEmail(row.User.Email)
+		user, err = m.State.UserByEmail(row.User.Email)
 	}
 	if !row.Matches(user) {
 		return nil, err
@@ -139,12 +139,12 @@ func (l *importedRow) nameOf(email string) string {
 
 // settleUser handles a user whose name or address is taken. The address identifies the person. If the name belongs to another
 // person, it renames the row and again is true. coming holds the names and addresses that a dry run would add.
-func (s *Service) settleUser(line *importedRow, code byte, coming map[string]string) (settled byte, again bool, err error) {
+func (m *Importer) settleUser(line *importedRow, code byte, coming map[string]string) (settled byte, again bool, err error) {
 	user := line.row.User
 	if user == nil || code != state.RowUsernameTaken && (code != state.RowEmailTaken || !line.made) {
 		return code, false, nil
 	}
-	holder, err := s.state.UserByName(user.Username)
+	holder, err := m.State.UserByName(user.Username)
 	if err != nil {
 		return code, false, err
 	}
@@ -153,7 +153,7 @@ func (s *Service) settleUser(line *importedRow, code byte, coming map[string]str
 	if hadEmail || hasID {
 		return rowEmailChanged, false, nil
 	}
-	known, err := s.storedUser(line.row)
+	known, err := m.storedUser(line.row)
 	if err != nil || known != nil || coming[personKey(user)] != "" {
 		return state.RowExists, false, err
 	}
@@ -176,18 +176,18 @@ const rowEmailChanged = 0xfe
 
 // ownerOf finds the account that a key's line names by its address or id, nil if there is none. An address does not name a locked
 // account, because a stranger may have registered that.
-func (s *Service) ownerOf(line *importedRow) (*state.User, error) {
+func (m *Importer) ownerOf(line *importedRow) (*state.User, error) {
 	switch {
 	case line.given == "":
 		return nil, nil
 	case !ownID(line.given, web.IDUser):
-		user, err := s.accounts.UserWithEmail(line.given)
-		if user != nil && s.cfg.Auth.MustVerify(user) {
+		user, err := m.Accounts.UserWithEmail(line.given)
+		if user != nil && m.Auth.MustVerify(user) {
 			return nil, nil
 		}
 		return user, err
 	}
-	user, err := s.state.User(line.given)
+	user, err := m.State.User(line.given)
 	if user == nil || user.DeletedAt != 0 {
 		return nil, err
 	}

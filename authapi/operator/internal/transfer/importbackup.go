@@ -1,4 +1,4 @@
-package operator
+package transfer
 
 import (
 	"context"
@@ -16,11 +16,11 @@ func errNoDryRun() error {
 }
 
 // importBackup applies the lines of a backup in their order, one command after another.
-func (m Importer) importBackup(ctx context.Context, lines []importedRow, report *ImportReport) error {
+func (m *Importer) importBackup(ctx context.Context, lines []importedRow, report *ImportReport) error {
 	if len(lines) == 0 {
 		return nil
 	}
-	if err := m.s.cluster.CatchUpToWrite(); err != nil {
+	if err := m.Cluster.CatchUpToWrite(); err != nil {
 		return err
 	}
 	lines, err := m.prepareUsers(lines, report)
@@ -36,10 +36,10 @@ func (m Importer) importBackup(ctx context.Context, lines []importedRow, report 
 				break
 			}
 			row := *lines[i].backup
-			if m.s.state.Level() < state.Level9 { // older members do not know the field
+			if m.State.Level() < state.Level9 { // older members do not know the field
 				row.Run = 0
 			}
-			if row.Member != nil && m.s.state.Level() < state.Level11 { // likewise
+			if row.Member != nil && m.State.Level() < state.Level11 { // likewise
 				row.Member.InvitedEmail = ""
 			}
 			if row.Organization != nil && row.Organization.DisabledAt != 0 { // without the field, its keys would work
@@ -47,11 +47,11 @@ func (m Importer) importBackup(ctx context.Context, lines []importedRow, report 
 			}
 			cmd.Rows = append(cmd.Rows, row)
 		}
-		atLevel, err := cluster.AtLevel(ctx, asOperator, m.s.state.Level(), level)
+		atLevel, err := cluster.AtLevel(ctx, asOperator, m.State.Level(), level)
 		if err != nil {
 			return err
 		}
-		result, err := m.s.cluster.Propose(atLevel, cmd)
+		result, err := m.Cluster.Propose(atLevel, cmd)
 		if err != nil {
 			return err
 		}
@@ -64,26 +64,26 @@ func (m Importer) importBackup(ctx context.Context, lines []importedRow, report 
 }
 
 // prepareUsers returns the lines that can be proposed. It encrypts the seeds of second factors under the present key.
-func (m Importer) prepareUsers(lines []importedRow, report *ImportReport) (ready []importedRow, err error) {
+func (m *Importer) prepareUsers(lines []importedRow, report *ImportReport) (ready []importedRow, err error) {
 	for _, line := range lines {
 		user := line.backup.User
 		if user == nil {
 			ready = append(ready, line)
 			continue
 		}
-		old, err := m.s.state.User(user.ID)
+		old, err := m.State.User(user.ID)
 		switch {
 		case err != nil:
 			return nil, err
 		case old != nil && old.DeletedAt == 0:
 			report.Exist++
-		case needsLevel10(user) && m.s.state.Level() < state.Level10:
+		case needsLevel10(user) && m.State.Level() < state.Level10:
 			report.fail(line.line, "invalid_line", "record: cannot be imported until all nodes run this version")
-		case !m.s.resealSeed(user):
+		case !m.resealSeed(user):
 			report.fail(line.line, "invalid_line", "record: no key of this node decrypts the user's second factor; "+
 				"put the backup's key.secret into secrets.previous_key_file, and import again")
 		default:
-			m.s.passwords.Learn(user.PasswordHash)
+			m.Passwords.Learn(user.PasswordHash)
 			if err := m.takeBackEmail(&line); err != nil {
 				return nil, err
 			}
@@ -94,9 +94,9 @@ func (m Importer) prepareUsers(lines []importedRow, report *ImportReport) (ready
 }
 
 // takeBackEmail lets a backup's user take the address from a locked account.
-func (m Importer) takeBackEmail(line *importedRow) (err error) {
+func (m *Importer) takeBackEmail(line *importedRow) (err error) {
 	row := line.backup
-	row.Take, err = m.s.transferEmail(m.by, row.User, row.User.Email, "reason", "import")
+	row.Take, err = m.TransferEmail(row.User, row.User.Email, "reason", "import")
 	if row.Take == nil {
 		return err
 	}
@@ -111,11 +111,11 @@ func needsLevel10(user *state.User) bool {
 }
 
 // resealSeed reports false if the user has a seed that this node cannot decrypt.
-func (s *Service) resealSeed(user *state.User) bool {
+func (m *Importer) resealSeed(user *state.User) bool {
 	if user.FactorAt == 0 {
 		return true
 	}
-	fresh, err := s.sealer.Reseal(state.SeedPurpose(user.ID), user.SealedSeed())
+	fresh, err := m.Sealer.Reseal(state.SeedPurpose(user.ID), user.SealedSeed())
 	if fresh != nil {
 		user.SetSealedSeed(fresh)
 	}
@@ -123,7 +123,7 @@ func (s *Service) resealSeed(user *state.User) bool {
 }
 
 // settleBackup counts the lines of one command, and records their events. codes are the command's results.
-func (m Importer) settleBackup(ctx context.Context, lines []importedRow, codes string, report *ImportReport) error {
+func (m *Importer) settleBackup(ctx context.Context, lines []importedRow, codes string, report *ImportReport) error {
 	var events []state.AuditEvent
 	var keys []state.ImportRow
 	var done []byte
@@ -152,7 +152,7 @@ func (m Importer) settleBackup(ctx context.Context, lines []importedRow, codes s
 			events = append(events, m.events("organization.imported", row.Organization.ID, cluster.KindOrganization, row.Organization.ID)...)
 		case row.Member != nil:
 			report.Returned++
-			member, err := m.s.state.Membership(row.Member.OrganizationID, row.Member.UserID) // its role may be newer than the row's
+			member, err := m.State.Membership(row.Member.OrganizationID, row.Member.UserID) // its role may be newer than the row's
 			if err != nil {
 				return err
 			}

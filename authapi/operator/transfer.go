@@ -1,0 +1,79 @@
+package operator
+
+import (
+	"context"
+	"io"
+
+	"sluice/authapi/operator/internal/transfer"
+	"sluice/raftfsm/state"
+)
+
+// This file offers the imports and exports of package transfer.
+
+const (
+	// ImportPiece is how many lines the command line sends in one call of an import. A key finds its owner only in the same piece or
+	// an earlier one.
+	ImportPiece = transfer.ImportPiece
+	// DeletionsKept is for how long the cluster knows which secrets and members had ended before a deletion.
+	DeletionsKept = transfer.DeletionsKept
+)
+
+type (
+	// ImportReport says what became of the lines of an import.
+	ImportReport = transfer.ImportReport
+	// ImportError says why a line was refused. The line changed nothing, unless the code is "differs".
+	ImportError = transfer.ImportError
+	// GeneratedName is a user name that an import made.
+	GeneratedName = transfer.GeneratedName
+	// Export is a snapshot of the state from which an export is written.
+	Export = transfer.Export
+)
+
+// Import reads users, owners and keys from NDJSON. Each line is either applied whole or reported with its number, counted from
+// firstLine. Users are applied before keys. For existing records, see package transfer. With dryRun nothing is changed.
+//
+// Errors: those of r, state.ErrUnavailable and state.ErrUnknown. Lines are applied while later ones are read, so some may have
+// been applied before an error. It is safe to send all lines again.
+func (s *Service) Import(ctx context.Context, r io.Reader, firstLine int, dryRun bool) (ImportReport, error) {
+	return NewImporter(s, Operator{}).Import(ctx, r, firstLine, dryRun)
+}
+
+// Importer imports in the name of an operator.
+type Importer struct {
+	s  *Service
+	by Operator
+}
+
+// NewImporter returns an Importer whose audit events name by.
+func NewImporter(s *Service, by Operator) Importer { return Importer{s, by} }
+
+// Import is [Service.Import].
+func (m Importer) Import(ctx context.Context, r io.Reader, firstLine int, dryRun bool) (ImportReport, error) {
+	s, by := m.s, m.by
+	importer := transfer.Importer{
+		State: s.state, Cluster: s.cluster, Settings: s.settings, Sealer: s.sealer, Passwords: s.passwords, Accounts: s.accounts,
+		Owners: s.cfg.Owners, Clock: s.clock, Auth: s.cfg.Auth,
+		Event: by.event, CatchUpOnLocked: s.catchUpOnLocked, WithoutActor: withoutActor,
+		Warn: Warn, AccountWarning: accountWarning, UnlistedAdvice: unlistedAdvice,
+		WithOrganization: func(ctx context.Context, id string) (context.Context, error) { return s.withOrganization(ctx, by, id) },
+		Disable: func(ctx context.Context, id string) error {
+			_, err := s.setDisabled(ctx, by, id, true, "")
+			return err
+		},
+		TransferEmail: func(user *state.User, email string, detail ...string) (*state.EmailTransfer, error) {
+			return s.transferEmail(by, user, email, detail...)
+		},
+	}
+	return importer.Import(ctx, r, firstLine, dryRun)
+}
+
+// HashImportKey is [transfer.HashImportKey].
+func HashImportKey(line []byte) []byte { return transfer.HashImportKey(line) }
+
+// WriteExport is [transfer.WriteExport].
+func WriteExport(w io.Writer, from Export) error { return transfer.WriteExport(w, from) }
+
+// WriteBackupLines is [transfer.WriteBackupLines].
+func WriteBackupLines(w io.Writer, rows []state.BackupRow) error {
+	return transfer.WriteBackupLines(w, rows)
+}
