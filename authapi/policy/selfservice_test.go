@@ -1,10 +1,11 @@
-package policy
+package policy_test
 
 import (
 	"math/rand/v2"
 	"slices"
 	"testing"
 
+	"sluice/authapi/policy"
 	"sluice/raftfsm/state"
 )
 
@@ -19,7 +20,7 @@ func TestCountedScopes_AreWhatRulesAdmit(t *testing.T) {
 		return list
 	}
 	for range 2000 {
-		c, scopes, list := NewCatalog([]string{"a", "ab"}, nil), some(), some()
+		c, scopes, list := policy.NewCatalog([]string{"a", "ab"}, nil), some(), some()
 		c.UseSelfService(new(append(list, list...)))
 		counted := c.CountedScopes(true, scopes)
 		if len(slices.Compact(slices.Sorted(slices.Values(counted)))) != len(counted) {
