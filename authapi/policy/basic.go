@@ -61,7 +61,7 @@ func replacementsAt(r *route.Route, policies []Policy) (list []*Limit) {
 	}
 	for i, from := range policies {
 		p := newConfigured(from, i)
-		if p.replacesBasic() && p.hasRoute(nameOf(r)) {
+		if p.replacesBasic() && p.hasRoute(RouteName(r)) {
 			list = append(list, p)
 		}
 	}

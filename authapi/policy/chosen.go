@@ -73,7 +73,7 @@ func (p *Policy) RoutesBySegment(d Dimension, routes []*route.CompiledRoute) (ha
 	kind, name := route.Choice(d).Cut()
 	for _, r := range routes {
 		switch {
-		case kind != route.ChoicePath, !p.hasRoute(r.Name):
+		case kind != route.ChoicePath, !HasRoute(p, r.Name):
 		case r.HasSegment(name):
 			having = append(having, r.Name)
 		default:

@@ -193,6 +193,9 @@ func (p *Payer) sold(need *route.Requirement) (list []*Limit) {
 	return list
 }
 
+// IsSold reports whether a valid policy is a balance, or a quota for each customer.
+func IsSold(p *Policy) bool { return newConfigured(*p, 0).sells() }
+
 // sells reports whether a configured policy is a balance, or a quota for each customer.
 func (p *Limit) sells() bool {
 	if p.IsBalance() {

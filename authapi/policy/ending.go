@@ -249,6 +249,9 @@ func parseStatuses(texts []string) (list statuses) {
 	return list
 }
 
+// Refunds reports whether the policy's refund setting has the status or its class.
+func Refunds(p *Policy, status int) bool { return parseStatuses(p.Refund).has(status) }
+
 // has reports whether the list has the status or its class.
 func (s statuses) has(status int) bool {
 	return slices.Contains(s, status) || slices.Contains(s, status/100)

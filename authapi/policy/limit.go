@@ -239,7 +239,7 @@ func newConfigured(from Policy, index int) *Limit {
 	if !p.Shadow { // nobody is notified of a quota that is not enforced
 		p.quota.NotifyAt = slices.Sorted(slices.Values(from.NotifyAt))
 	}
-	p.prices = from.priceTable() // newPolicies reports mistakes
+	p.prices = PriceTable(&from) // newPolicies reports mistakes
 	// The dimensions are part of the identity, so a policy whose dimensions change gets fresh buckets.
 	p.Space = "policy/" + p.Stored
 	for _, d := range dimensions {

@@ -20,14 +20,14 @@ func WithParents(policies []Policy, routes []route.Route) []Policy {
 	return policies
 }
 
-// hasRoute reports whether the policy selects the route with this name.
-func (p *Policy) hasRoute(name string) bool { return p.parents.Selects(p.Routes, name) }
+// HasRoute reports whether the policy selects the route with this name.
+func HasRoute(p *Policy, name string) bool { return p.parents.Selects(p.Routes, name) }
 
 // hasRoute reports whether p selects the route with this name.
 func (p *Limit) hasRoute(name string) bool { return p.parents.Selects(p.routes, name) }
 
-// priceTable returns the policy's prices at all routes, or nil; see [price.NewTable].
-func (p *Policy) priceTable() *price.Table {
+// PriceTable returns the policy's prices at all routes, or nil; see [price.NewTable].
+func PriceTable(p *Policy) *price.Table {
 	return price.NewTable(p.Cost, p.Prices).WithParents(p.parents)
 }
 

@@ -51,7 +51,7 @@ func (p *Policy) checkPrice(row *price.Row) error {
 		return errNeedlessHold
 	}
 	for _, name := range row.Routes {
-		if !p.hasRoute(name) {
+		if !HasRoute(p, name) {
 			return fmt.Errorf("the policy does not count the route %.80q: add it to the policy's routes", name)
 		}
 	}
@@ -77,11 +77,11 @@ func (p *Policy) awaitsAnswers() bool {
 
 // checkUpstreams returns an error if the policy reads a cost from the answers of a route that cannot state it.
 func (p *Policy) checkUpstreams(routes []route.Route) error {
-	table := p.priceTable()
+	table := PriceTable(p)
 	for i := range routes {
-		r, name := &routes[i], nameOf(&routes[i])
+		r, name := &routes[i], RouteName(&routes[i])
 		switch {
-		case table == nil, !p.hasRoute(name):
+		case table == nil, !HasRoute(p, name):
 		case !hasUpstream(r) && table.At(name).Untagged.Finder != nil:
 			return fmt.Errorf("route %.80q has no upstream, so Sluice does not see the responses that state the cost", name)
 		case r.CancelOnDisconnect && table.At(name).LacksPerEvent():
@@ -92,18 +92,18 @@ func (p *Policy) checkUpstreams(routes []route.Route) error {
 	return nil
 }
 
-// nameOf returns the name by which policies refer to a route.
-func nameOf(r *route.Route) string { return cmp.Or(r.Name, r.PathPrefix) }
+// RouteName returns the name by which policies refer to a route.
+func RouteName(r *route.Route) string { return cmp.Or(r.Name, r.PathPrefix) }
 
 func hasUpstream(r *route.Route) bool { return r.Upstream != "" || len(r.Upstreams) > 0 }
 
 // PriceNotes returns warnings about valid settings that do not charge what they seem to.
 func (p *Policy) PriceNotes(routes []route.Route) (notes []string) {
-	table := p.priceTable()
+	table := PriceTable(p)
 	if table == nil {
 		return nil
 	}
-	routes = slices.DeleteFunc(slices.Clone(routes), func(r route.Route) bool { return !p.hasRoute(nameOf(&r)) })
+	routes = slices.DeleteFunc(slices.Clone(routes), func(r route.Route) bool { return !HasRoute(p, RouteName(&r)) })
 	notes = sourceNotes(p.Cost)
 	for i, row := range p.Prices {
 		note := p.rowNote(i, table, routes)
@@ -123,11 +123,11 @@ func (p *Policy) PriceNotes(routes []route.Route) (notes []string) {
 	}
 	notes = append(notes, p.unpricedNotes(table, routes)...)
 	for _, r := range routes {
-		if higher := table.At(nameOf(&r)).AboveUntagged(); higher != nil {
+		if higher := table.At(RouteName(&r)).AboveUntagged(); higher != nil {
 			notes = append(notes, fmt.Sprintf("at the route %s, a model without a row costs less than %q, and the client chooses the model: "+
-				"make the highest prices those without tags, and list the cheaper models in rows", nameOf(&r), higher.Tags[0]))
+				"make the highest prices those without tags, and list the cheaper models in rows", RouteName(&r), higher.Tags[0]))
 		}
-		row := table.At(nameOf(&r)).Untagged
+		row := table.At(RouteName(&r)).Untagged
 		if row.Finder == nil || len(row.Routes) > 0 {
 			continue
 		}
@@ -136,7 +136,7 @@ func (p *Policy) PriceNotes(routes []route.Route) (notes []string) {
 		i := slices.IndexFunc(r.Rules, ignored)
 		if i >= 0 {
 			notes = append(notes, fmt.Sprintf("the route %[1]s has a cost of %[2]d, but pays %[3]d if its response states no cost: "+
-				"for a fixed price, add { routes = [%[1]q], cost = %[2]d } to prices", nameOf(&r), r.Rules[i].Cost, pays))
+				"for a fixed price, add { routes = [%[1]q], cost = %[2]d } to prices", RouteName(&r), r.Rules[i].Cost, pays))
 		}
 	}
 	return notes
@@ -192,7 +192,7 @@ func (p *Policy) hiddenOwnPrice(table *price.Table, routes []route.Route) string
 	}
 	inherits := func(row *price.Price) bool { return row.Cost == nil && !replaces(row) }
 	pays := func(r route.Route) bool {
-		prices := table.At(nameOf(&r))
+		prices := table.At(RouteName(&r))
 		return inherits(prices.Untagged) || slices.ContainsFunc(prices.Tagged, inherits)
 	}
 	hasPrices := p.Cost.Tokens != nil || len(p.Cost.PerMillion) > 0
@@ -207,7 +207,7 @@ func (p *Policy) unpricedNotes(table *price.Table, routes []route.Route) (notes 
 	lacksDefault := func(row *price.Price) bool { return row.Finder != nil && row.DefaultCost(0) == 0 }
 	paysAdvance, lacksPerEvent := false, false
 	for _, r := range routes {
-		prices := table.At(nameOf(&r))
+		prices := table.At(RouteName(&r))
 		if lacksDefault(prices.Untagged) || slices.ContainsFunc(prices.Tagged, lacksDefault) {
 			paysAdvance = true
 		}
@@ -232,7 +232,7 @@ func (p *Policy) unpricedNotes(table *price.Table, routes []route.Route) (notes 
 
 // usageNote returns a warning if the route may serve OpenAI's chat streams without asking for their usage, or "".
 func (p *Policy) usageNote(r *route.Route, prices *price.List) string {
-	if r.IncludeUsage || r.IncludeUsageByPath || !prices.AllFields.HasFields() || p.paidRule(r, http.MethodPost) < 0 {
+	if r.IncludeUsage || r.IncludeUsageByPath || !prices.AllFields.HasFields() || PaidRule(p, r, http.MethodPost) < 0 {
 		return ""
 	}
 	isChat := route.EndsInCompletions([]byte(r.PathPrefix))
@@ -248,20 +248,20 @@ func (p *Policy) usageNote(r *route.Route, prices *price.List) string {
 	default:
 		return ""
 	}
-	return fmt.Sprintf("chat streams at the route %s state no cost unless the client asks for their usage: %s", nameOf(r), cure)
+	return fmt.Sprintf("chat streams at the route %s state no cost unless the client asks for their usage: %s", RouteName(r), cure)
 }
 
-// rulesOf returns a route's rules. A route without rules admits every method.
-func rulesOf(r *route.Route) []route.RouteRule {
+// RulesOf returns a route's rules. A route without rules admits every method.
+func RulesOf(r *route.Route) []route.RouteRule {
 	if len(r.Rules) == 0 {
 		return []route.RouteRule{{Methods: []string{"*"}}}
 	}
 	return r.Rules
 }
 
-// paidRule returns the index in rulesOf of the rule for a method. It returns -1 if the policy charges nothing for such requests.
-func (p *Policy) paidRule(r *route.Route, method string) int {
-	rules, sent := rulesOf(r), route.Methods{Sent: []byte(method)}
+// PaidRule returns the index in RulesOf of the rule for a method. It returns -1 if the policy charges nothing for such requests.
+func PaidRule(p *Policy, r *route.Route, method string) int {
+	rules, sent := RulesOf(r), route.Methods{Sent: []byte(method)}
 	i := slices.IndexFunc(rules, func(rule route.RouteRule) bool { return sent.Among(rule.Methods) })
 	if i < 0 || rules[i].Free || !sent.Among(p.Methods) {
 		return -1
@@ -269,15 +269,16 @@ func (p *Policy) paidRule(r *route.Route, method string) int {
 	return i
 }
 
-// getsTags reports whether the route's requests can have a tag under a policy's prices. At a route without an upstream, a service can state it.
-func getsTags(r *route.Route, table *price.Table) bool {
-	return r.TagField != "" || r.TagHeader != "" || !hasUpstream(r) || price.ByModel(table.At(nameOf(r)))
+// GetsTags reports whether the route's requests can have a tag under a policy's prices. At a route without an upstream, a service
+// can state it.
+func GetsTags(r *route.Route, table *price.Table) bool {
+	return r.TagField != "" || r.TagHeader != "" || !hasUpstream(r) || price.ByModel(table.At(RouteName(r)))
 }
 
 // rowNote returns a warning about the i-th price, or "". routes are the policy's.
 func (p *Policy) rowNote(i int, table *price.Table, routes []route.Route) string {
 	row := &p.Prices[i]
-	mayHaveTag := func(r route.Route) bool { return getsTags(&r, table) && p.parents.Selects(row.Routes, nameOf(&r)) }
+	mayHaveTag := func(r route.Route) bool { return GetsTags(&r, table) && p.parents.Selects(row.Routes, RouteName(&r)) }
 	first := slices.IndexFunc(p.Prices[:i], func(earlier price.Row) bool { return p.hides(&earlier, row) })
 	setsNothing := row.Cost == nil && !row.PricesAnswers() && cmp.Or(row.Default, row.PerEvent, row.Hold) == 0
 	switch {

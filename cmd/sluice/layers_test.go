@@ -72,7 +72,7 @@ var layers = []area{
 			"gateway/chatusage gateway/internal/readahead internal/testhook",
 			"edge",
 			"edge/browser edge/internal/http2 refusal",
-			"edge/callers edge/conn credential usage/period",
+			"edge/callers edge/conn credential policy/advice usage/period",
 			"apiconfig policy",
 			"cluster edge/identity operator/importfile issuer account/password policy/route requestlog",
 			"internal/header internal/mail internal/mail/mailtest internal/waiting",
@@ -145,7 +145,7 @@ const importable = `
 	authapi/gubernatorpb authapi/histogram authapi/issuer authapi/keycheck authapi/openapi authapi/operator authapi/operator/importfile
 	authapi/organization authapi/owner authapi/policy authapi/policy/price authapi/policy/route authapi/prepaid authapi/ratelimit
 	authapi/refusal authapi/requestlog authapi/textfile authapi/tick authapi/usage authapi/usage/meter authapi/usage/period authapi/web
-	authapi/warning authapi/why
+	authapi/policy/advice authapi/warning authapi/why
 	bench bench/balances bench/floor bench/scale
 	cmd/sluice/sluicetest cmd/sluice/systemtest cmd/sluice/systemtest/checker cmd/sluice/systemtest/netfault
 	docs/docstest

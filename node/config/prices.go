@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/advice"
 	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
 	"sluice/node/config/routes"
@@ -86,7 +87,7 @@ func (c *Config) debtFindings(i int, p *policy.Policy, list []route.Route) []Fin
 		return nil
 	}
 	parents := route.ParentsOf(list)
-	for _, priced := range policy.PricedRoutes(p, list) {
+	for _, priced := range advice.PricedRoutes(p, list) {
 		name := cmp.Or(c.Routes[priced.Route].Name, c.Routes[priced.Route].Path)
 		bounds := func(other PolicyConfig) bool {
 			return other.Algorithm == "slots" && !other.Shadow && parents.Selects(other.Routes, name)
@@ -110,7 +111,7 @@ func (c *Config) paidTimeoutFindings() (found []Finding) {
 	list := routes.API(c.Routes)
 	for i := range limits.Policies {
 		p := &limits.Policies[i]
-		for _, priced := range policy.PricedRoutes(p, list) {
+		for _, priced := range advice.PricedRoutes(p, list) {
 			r, key := &c.Routes[priced.Route], routes.Key(priced.Route)
 			if priced.TimeoutCost > 0 && c.origins.Omitted(key+".timeout") {
 				found = append(found, finding.New(key+".timeout",
@@ -139,7 +140,7 @@ func (c *Config) unwrittenPrices(selects func(*PolicyConfig) bool) (found []Find
 		if !selects(&c.Limits.Policies[i]) {
 			continue
 		}
-		for _, u := range policy.UnwrittenPrices(&limits.Policies[i], list) {
+		for _, u := range advice.UnwrittenPrices(&limits.Policies[i], list) {
 			if !c.hasWrittenCosts(u) {
 				found = append(found, c.unwrittenPriceFinding(i, u))
 			}
@@ -149,7 +150,7 @@ func (c *Config) unwrittenPrices(selects func(*PolicyConfig) bool) (found []Find
 }
 
 // hasWrittenCosts reports whether u is about rules whose cost of 1 is written, and not the default.
-func (c *Config) hasWrittenCosts(u policy.Unwritten) bool {
+func (c *Config) hasWrittenCosts(u advice.Unwritten) bool {
 	omitted := func(rule int) bool {
 		return c.origins.Omitted(fmt.Sprintf("%s.rules[%d].cost", routes.Key(u.Route), rule))
 	}
@@ -157,7 +158,7 @@ func (c *Config) hasWrittenCosts(u policy.Unwritten) bool {
 }
 
 // unwrittenPriceFinding words an unwritten price of the i-th policy.
-func (c *Config) unwrittenPriceFinding(i int, u policy.Unwritten) Finding {
+func (c *Config) unwrittenPriceFinding(i int, u advice.Unwritten) Finding {
 	p, key := &c.Limits.Policies[i], fmt.Sprintf("limits.policies[%d]", i)
 	where, subject := fmt.Sprintf("%s (%s): ", key, p.Name), cmp.Or(p.OriginalName, p.Name)
 	if u.Route >= 0 {
@@ -165,7 +166,7 @@ func (c *Config) unwrittenPriceFinding(i int, u policy.Unwritten) Finding {
 		where += "at the route " + name + ", "
 		subject += " at " + name
 	}
-	if u.Kind == policy.GetPaysDefault {
+	if u.Kind == advice.GetPaysDefault {
 		return Finding{
 			Setting: key, Refused: true, Subject: "GET under " + subject,
 			Cause: fmt.Sprintf("%sa GET whose response states no cost, such as a list of models, pays the cost_default of %d.", where, u.Default),
@@ -180,7 +181,7 @@ func (c *Config) unwrittenPriceFinding(i int, u policy.Unwritten) Finding {
 	}
 	const keepRows = " in the policy to your highest prices, and keep the rows for the cheaper tags"
 	switch {
-	case u.Kind == policy.OtherTagsCountFields:
+	case u.Kind == advice.OtherTagsCountFields:
 		f.Cause = where + who + " pays one unit for each unit of the cost_fields."
 		f.Cure = "For a model's tokens, write token_prices = { input = …, output = … } in place of cost_fields and cost_per_million, " +
 			"in the policy and in its rows. Otherwise, set cost_per_million" + keepRows

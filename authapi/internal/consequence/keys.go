@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"sluice/authapi/organization"
-	"sluice/authapi/policy"
+	"sluice/authapi/policy/advice"
 	"sluice/authapi/web"
 	"sluice/limiter/calendar"
 	"sluice/raftfsm/state"
@@ -68,7 +68,7 @@ func (c *comparison) ofSecret(id string) func() {
 
 // reviewKey names the likely mistakes in a key that was created or changed.
 func (c *comparison) reviewKey(before, after *state.APIKey) {
-	if warning := policy.ScopeWarning(after.Scopes, after.Owner, after.Environment); warning != "" {
+	if warning := advice.ScopeWarning(after.Scopes, after.Owner, after.Environment); warning != "" {
 		c.warn(after.ID, "%s", warning)
 	}
 	r := c.risks()

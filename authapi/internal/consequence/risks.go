@@ -7,6 +7,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/organization"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/advice"
 	"sluice/raftfsm/state"
 )
 
@@ -18,7 +19,7 @@ const maxReviewed = 1000
 
 // Risks collects the warnings about what keys and members can do at routes. It is not safe for concurrent use.
 type Risks struct {
-	policy.Tally
+	advice.Tally
 	from cluster.State
 	set  *policy.Set
 	now  time.Time

@@ -5,13 +5,14 @@ import (
 	"time"
 
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/advice"
 	"sluice/raftfsm/state"
 )
 
 // riskSearch finds the keys and members whose [policy.Risk] a change makes come true.
 type riskSearch struct {
 	*Change
-	found    policy.Tally
+	found    advice.Tally
 	known    map[[2]policy.Risk]string // warnings, by the risks before and after the change
 	deadline time.Time
 }

@@ -5,6 +5,7 @@ import (
 
 	"sluice/authapi/internal/consequence"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/advice"
 	"sluice/raftfsm/state"
 )
 
@@ -32,7 +33,7 @@ func (r *review) addLine(line *importedRow, code byte) {
 		return
 	}
 	caller := fmt.Sprint("line ", line.line)
-	r.Add(caller, policy.ScopeWarning(k.Scopes, k.Owner, k.Environment))
+	r.Add(caller, advice.ScopeWarning(k.Scopes, k.Owner, k.Environment))
 	r.AddKey(caller, k)
 	unlisted := r.set.Ungrantable(k.Scopes)
 	if unlisted == nil {

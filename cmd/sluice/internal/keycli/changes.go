@@ -11,7 +11,7 @@ import (
 
 	"sluice/authapi/operator"
 	"sluice/authapi/organization"
-	"sluice/authapi/policy"
+	"sluice/authapi/policy/advice"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
@@ -72,7 +72,7 @@ func (c *keyCreateCommand) Run(ctx context.Context, env shell.Env) (err error) {
 
 // warnOfScopes gives the one warning that follows from the key alone, because a node warns only operators and sellers.
 func (c keyClient) warnOfScopes(key *shownKey) {
-	if warning := policy.ScopeWarning(key.Scopes, shell.TextOf(key.Owner), key.Environment); warning != "" {
+	if warning := advice.ScopeWarning(key.Scopes, shell.TextOf(key.Owner), key.Environment); warning != "" {
 		c.Warn(key.ID + ": " + warning)
 	}
 }

@@ -1,10 +1,11 @@
-package policy
+package advice
 
 import (
 	"cmp"
 	"net/http"
 	"slices"
 
+	"sluice/authapi/policy"
 	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
 )
@@ -35,31 +36,33 @@ type Unwritten struct {
 }
 
 // UnwrittenPrices returns the unwritten prices of a valid policy.
-func UnwrittenPrices(p *Policy, routes []route.Route) (list []Unwritten) {
-	table := p.priceTable()
+func UnwrittenPrices(p *policy.Policy, routes []route.Route) (list []Unwritten) {
+	table := policy.PriceTable(p)
 	if table == nil {
 		return nil
 	}
 	if len(routes) == 0 { // a service can still state a tag
-		if u, ok := p.otherTags(new(route.Route), table.At("")); ok {
+		if u, ok := otherTags(p, new(route.Route), table.At("")); ok {
 			u.Route = -1
 			list = append(list, u)
 		}
 	}
 	// Rows with tags are meant for the routes that get tags. If there are no such routes, tag_field is missing.
-	someGetTags := slices.ContainsFunc(routes, func(r route.Route) bool { return p.hasRoute(nameOf(&r)) && getsTags(&r, table) })
+	someGetTags := slices.ContainsFunc(routes, func(r route.Route) bool {
+		return policy.HasRoute(p, policy.RouteName(&r)) && policy.GetsTags(&r, table)
+	})
 	for i := range routes {
 		r := &routes[i]
-		if !p.hasRoute(nameOf(r)) {
+		if !policy.HasRoute(p, policy.RouteName(r)) {
 			continue
 		}
-		prices := table.At(nameOf(r))
-		meantForTags := getsTags(r, table) || !someGetTags
-		if u, ok := p.otherTags(r, prices); ok && meantForTags {
+		prices := table.At(policy.RouteName(r))
+		meantForTags := policy.GetsTags(r, table) || !someGetTags
+		if u, ok := otherTags(p, r, prices); ok && meantForTags {
 			u.Route = i
 			list = append(list, u)
 		}
-		if cost := p.defaultOfGet(r, prices); cost > 0 {
+		if cost := defaultOfGet(p, r, prices); cost > 0 {
 			list = append(list, Unwritten{Kind: GetPaysDefault, Route: i, Default: cost})
 		}
 	}
@@ -67,9 +70,10 @@ func UnwrittenPrices(p *Policy, routes []route.Route) (list []Unwritten) {
 }
 
 // otherTags reports whether some tags have a price at the route, and the others have none.
-func (p *Policy) otherTags(r *route.Route, prices *price.List) (u Unwritten, ok bool) {
+func otherTags(p *policy.Policy, r *route.Route, prices *price.List) (u Unwritten, ok bool) {
 	base := prices.Untagged
-	if base.Cost != nil || !slices.ContainsFunc(rulesOf(r), p.chargesRule) {
+	charged := func(rule route.RouteRule) bool { return chargesRule(p, rule) }
+	if base.Cost != nil || !slices.ContainsFunc(policy.RulesOf(r), charged) {
 		return u, false
 	}
 	u.OnlyUntagged = slices.ContainsFunc(prices.Tagged, func(row *price.Price) bool { return slices.Contains(row.Tags, "*") })
@@ -81,7 +85,7 @@ func (p *Policy) otherTags(r *route.Route, prices *price.List) (u Unwritten, ok 
 	}
 	u.Kind = OtherTagsPayRule
 	for i, rule := range r.Rules {
-		if p.chargesRule(rule) && rule.Cost <= 1 {
+		if chargesRule(p, rule) && rule.Cost <= 1 {
 			u.Rules = append(u.Rules, i)
 		}
 	}
@@ -90,12 +94,12 @@ func (p *Policy) otherTags(r *route.Route, prices *price.List) (u Unwritten, ok 
 }
 
 // defaultOfGet returns the default cost that a GET would pay at a wide route that is meant for POST requests, or 0.
-func (p *Policy) defaultOfGet(r *route.Route, prices *price.List) int64 {
+func defaultOfGet(p *policy.Policy, r *route.Route, prices *price.List) int64 {
 	row := prices.Untagged // a response without the fields seldom has a tag
 	switch {
 	case len(p.Methods) > 0, r.Exact, row.Finder == nil || !row.Finder.HasFields():
 		return 0
-	case p.paidRule(r, http.MethodGet) < 0, p.paidRule(r, http.MethodPost) < 0:
+	case policy.PaidRule(p, r, http.MethodGet) < 0, policy.PaidRule(p, r, http.MethodPost) < 0:
 		return 0
 	}
 	return row.DefaultCost(0)
@@ -113,26 +117,26 @@ type PricedRoute struct {
 }
 
 // PricedRoutes returns the priced routes of a valid policy.
-func PricedRoutes(p *Policy, routes []route.Route) (list []PricedRoute) {
-	table := p.priceTable()
-	if table == nil || p.Shadow || !newConfigured(*p, 0).sells() {
+func PricedRoutes(p *policy.Policy, routes []route.Route) (list []PricedRoute) {
+	table := policy.PriceTable(p)
+	if table == nil || p.Shadow || !policy.IsSold(p) {
 		return nil
 	}
 	for i := range routes {
 		r := &routes[i]
 		var cost int64
-		for _, rule := range rulesOf(r) {
-			if p.chargesRule(rule) {
+		for _, rule := range policy.RulesOf(r) {
+			if chargesRule(p, rule) {
 				cost = max(cost, rule.Cost, 1)
 			}
 		}
-		row := table.At(nameOf(r)).Untagged // no tag is known before the response
-		if cost == 0 || row.Finder == nil || !p.hasRoute(nameOf(r)) {
+		row := table.At(policy.RouteName(r)).Untagged // no tag is known before the response
+		if cost == 0 || row.Finder == nil || !policy.HasRoute(p, policy.RouteName(r)) {
 			continue
 		}
 		priced := PricedRoute{Route: i, Advance: cmp.Or(row.Hold, p.Hold, cost), HasHold: cmp.Or(row.Hold, p.Hold, p.HoldPerKiB) > 0}
 		priced.ReadsUsage = price.ReadsUsage(row.Finder)
-		if !parseStatuses(p.Refund).has(http.StatusGatewayTimeout) {
+		if !policy.Refunds(p, http.StatusGatewayTimeout) {
 			priced.TimeoutCost = max(row.DefaultCost(priced.Advance), cost)
 		}
 		list = append(list, priced)
@@ -141,6 +145,6 @@ func PricedRoutes(p *Policy, routes []route.Route) (list []PricedRoute) {
 }
 
 // chargesRule reports whether the policy charges some of a rule's requests.
-func (p *Policy) chargesRule(rule route.RouteRule) bool {
+func chargesRule(p *policy.Policy, rule route.RouteRule) bool {
 	return !rule.Free && (slices.Contains(rule.Methods, "*") || rule.Overlaps(p.Methods))
 }
