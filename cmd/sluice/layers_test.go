@@ -82,7 +82,7 @@ var layers = []area{
 	{
 		folder: "limiter",
 		rows: []string{
-			". internal/sim",
+			". internal/sim internal/table/simulated",
 			"allowance internal/debt internal/doubt internal/standin",
 			"internal/ledger quota",
 			"internal/tokenbucket internal/window",

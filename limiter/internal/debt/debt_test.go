@@ -6,7 +6,6 @@ import (
 
 	"sluice/limiter/internal/debt"
 	"sluice/limiter/internal/rule"
-	"sluice/limiter/internal/sim"
 	"sluice/limiter/internal/wire"
 )
 
@@ -28,19 +27,11 @@ func FuzzDebtNote(f *testing.F) {
 		}
 		var ds debt.Debts
 		ds.Put(d)
-		if owed := ds.Shard(&d.Bucket).Owed(d, 0, sim.TestStart); owed < 0 || owed > d.Units {
+		const now = 28_333_334*60_000 + 10_000 // the Unix millisecond at which the simulator starts
+		if owed := ds.Shard(&d.Bucket).Owed(d, 0, now); owed < 0 || owed > d.Units {
 			t.Fatalf("%d owed of %+v", owed, d)
 		}
 	})
-}
-
-func TestDebt_NeverOverNorLost(t *testing.T) {
-	t.Parallel()
-	for seed := range uint64(*sim.SimSchedules / (80 + 160*sim.Btoi(sim.RaceEnabled))) {
-		if failure := sim.DebtSchedule(seed+*sim.SimFirst, 0); failure != "" {
-			t.Error(failure)
-		}
-	}
 }
 
 // Every bucket that has room has room for a debt of this node, whatever a peer owes.

@@ -23,12 +23,12 @@ import (
 // TestGossip_HundredThousandBuckets_Long).
 
 const (
-	// heartbeatEvery is how long this node sends nothing to a peer before it sends a heartbeat. If a peer's loan requests get
+	// HeartbeatEvery is how long this node sends nothing to a peer before it sends a heartbeat. If a peer's loan requests get
 	// lost, the peer suspects that this node is down. The next heartbeat ends that suspicion. An idle node sends heartbeats less
 	// often (see maxIdleSleep in package limiter).
-	heartbeatEvery = 200 * time.Millisecond
-	// heartbeatEveryLarge is the time between heartbeats in a large cluster (more than tokenbucket.MaxDirectPeers peers).
-	heartbeatEveryLarge = time.Second
+	HeartbeatEvery = 200 * time.Millisecond
+	// HeartbeatEveryLarge is the time between heartbeats in a large cluster (more than tokenbucket.MaxDirectPeers peers).
+	HeartbeatEveryLarge = time.Second
 )
 
 // onUpdates merges a packet with a peer's window counters. (Updates of token buckets go to onRelay.) A packet without entries is a

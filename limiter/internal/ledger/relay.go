@@ -9,8 +9,8 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// maxQueuedBytes is the maximum size of each of the two buffers in a relayQueue.
-const maxQueuedBytes = 1 << 16
+// MaxQueuedBytes is the maximum size of each of the two buffers in a relayQueue.
+const MaxQueuedBytes = 1 << 16
 
 // relay holds the state that lasts from one gossip round to the next. It includes the peers' updates that this node must forward.
 //
@@ -24,8 +24,8 @@ type relay struct {
 
 	// Only the goroutine that calls Gossip uses the fields below.
 
-	// turn counts the gossip rounds, so that each round picks different peers to forward this node's updates.
-	turn uint64
+	// Turn counts the gossip rounds, so that each round picks different peers to forward this node's updates.
+	Turn uint64
 	// credit is the remaining byte budget for gossip, to all peers together. It is used only in large clusters, where nodes
 	// forward each other's updates. It can be negative, because the last packet of a round may overdraw it.
 	credit int
@@ -66,7 +66,7 @@ func (l *Ledger) Gossip(t rule.Instant, budget int, send func(peer uint16, packe
 	if len(to) == 0 {
 		return // The changed buckets stay queued for gossip until another node joins.
 	}
-	l.Relay.turn++
+	l.Relay.Turn++
 	l.Tokens.AskClocks(t, to, send)
 	v := l.View.Load()
 	if len(to) <= tokenbucket.MaxDirectPeers {
@@ -86,7 +86,7 @@ func (l *Ledger) Gossip(t rule.Instant, budget int, send func(peer uint16, packe
 	// Hold no updates back for a later round, because forwarding already delays them by one round.
 	l.Relay.batching = false
 	r := &v.Rosters[len(v.Rosters)-1]
-	mates, relays := l.routes(r, to, t.Mono)
+	mates, relays := l.Routes(r, to, t.Mono)
 	// Work out how many bytes of its own updates this node can afford. It sends each byte several times, and also forwards its
 	// peers' updates, which are about as large. With 25 nodes, it sends its own to 8 peers, and forwards those of 4 peers to 4
 	// others. That makes 8 + 4 × 4 = 24 copies. In general, there are at most about len(to)+len(relays) copies.
@@ -125,9 +125,9 @@ func (l *Ledger) Gossip(t rule.Instant, budget int, send func(peer uint16, packe
 // interval, because most peers there get no gossip directly and so need heartbeats.
 func (l *Ledger) SendHeartbeats(t rule.Instant, send func(peer uint16, packet []byte)) {
 	to := l.GossipPeers()
-	quiet := int64(heartbeatEvery)
+	quiet := int64(HeartbeatEvery)
 	if len(to) > tokenbucket.MaxDirectPeers {
-		quiet = int64(heartbeatEveryLarge)
+		quiet = int64(HeartbeatEveryLarge)
 	}
 	var packet []byte
 	for _, p := range to {
@@ -141,14 +141,14 @@ func (l *Ledger) SendHeartbeats(t rule.Instant, send func(peer uint16, packet []
 	}
 }
 
-// routes returns the peers to which this node sends updates in a large cluster. It divides the n nodes of the roster r into
+// Routes returns the peers to which this node sends updates in a large cluster. It divides the n nodes of the roster r into
 // segments of about √n nodes. The parameter to lists all peers that need updates, and mono is the current monotonic time.
 //
 // The result mates holds the other nodes of this node's segment, and the peers that are not in the roster. The result relays
 // holds one node of each other segment, which forwards the updates within its segment. A node is preferred as a relay if this
 // node has heard from it recently.
-func (l *Ledger) routes(r *roster.Version, to []uint16, mono int64) (mates, relays []uint16) {
-	size := segmentSize(len(r.Peers))
+func (l *Ledger) Routes(r *roster.Version, to []uint16, mono int64) (mates, relays []uint16) {
+	size := SegmentSize(len(r.Peers))
 	for first := 0; first < len(r.Peers); first += size {
 		segment := r.Peers[first:min(first+size, len(r.Peers))]
 		if r.Self >= first && r.Self < first+len(segment) {
@@ -161,7 +161,7 @@ func (l *Ledger) routes(r *roster.Version, to []uint16, mono int64) (mates, rela
 		}
 		// Pick one node of this other segment to forward the updates. Each sender starts its search at a different position, so
 		// that the senders do not all pick the same node.
-		start := int((l.Relay.turn + uint64(max(r.Self, 0))) % uint64(len(segment)))
+		start := int((l.Relay.Turn + uint64(max(r.Self, 0))) % uint64(len(segment)))
 		pick := segment[start]
 		for i := range segment {
 			p := segment[(start+i)%len(segment)]
@@ -180,8 +180,8 @@ func (l *Ledger) routes(r *roster.Version, to []uint16, mono int64) (mates, rela
 	return mates, relays
 }
 
-// segmentSize returns the number of nodes in each segment of a roster of n nodes, which is ⌈√n⌉.
-func segmentSize(n int) int {
+// SegmentSize returns the number of nodes in each segment of a roster of n nodes, which is ⌈√n⌉.
+func SegmentSize(n int) int {
 	size := 1
 	for size*size < n {
 		size++
@@ -206,7 +206,7 @@ func (r *relayQueue) take() {
 func (r *relayQueue) push(group []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(r.groups)+len(group) > maxQueuedBytes {
+	if len(r.groups)+len(group) > MaxQueuedBytes {
 		return
 	}
 	r.groups = append(r.groups, group...)
@@ -235,10 +235,10 @@ func (l *Ledger) forward(t rule.Instant, r *relayQueue, mates []uint16, send fun
 	r.drop(from, done)
 }
 
-// shed drops the oldest groups of updates from r.Sending until at most maxQueuedBytes remain.
+// shed drops the oldest groups of updates from r.Sending until at most MaxQueuedBytes remain.
 func (r *relayQueue) shed() {
 	from, done := 0, 0
-	for done < len(r.cuts) && len(r.Sending)-from > maxQueuedBytes {
+	for done < len(r.cuts) && len(r.Sending)-from > MaxQueuedBytes {
 		from = r.cuts[done]
 		done++
 	}

@@ -17,7 +17,8 @@ const (
 	DirtyTokens = 2 // a token bucket
 	// DirtyLarge is added to these numbers if the bucket's tenant has many buckets. Their updates must not delay all others.
 	DirtyLarge = 3
-	dirtyKinds = arena.Queues
+	// DirtyKinds is the number of kinds, including those with DirtyLarge.
+	DirtyKinds = arena.Queues
 )
 
 const (

@@ -33,8 +33,8 @@ const (
 
 	// indexSlots is the number of entries in a page.
 	indexSlots = 127
-	// indexMaxUsed is the number of entries and tombstones at which a page counts as full.
-	indexMaxUsed = 112
+	// IndexMaxUsed is the number of entries and tombstones at which a page counts as full.
+	IndexMaxUsed = 112
 	// maxDepth limits the directory's size, so that IDs that were crafted to collide cannot exhaust the memory.
 	maxDepth = 22
 )
@@ -50,7 +50,7 @@ type indexPage struct {
 // IndexHash returns the hash under which the index stores an ID. IDs that this node computes are well distributed already, but an
 // ID in a peer's packet can be anything, so all IDs are hashed again.
 func IndexHash(id *rule.BucketID) uint64 {
-	hi, lo := getWords(id)
+	hi, lo := GetWords(id)
 	return rule.Mix64(lo ^ rule.Mix64(hi))
 }
 
@@ -91,7 +91,7 @@ func (sh *Shard) insert(h uint64, e Entry) bool {
 	if x.Dir == nil {
 		x.Dir = []*indexPage{{}}
 	}
-	for x.page(h).used >= indexMaxUsed {
+	for x.page(h).used >= IndexMaxUsed {
 		madeRoom := sh.split(h)
 		if !madeRoom {
 			return false
@@ -122,7 +122,7 @@ func (p *indexPage) put(h uint64, e Entry) {
 func (sh *Shard) split(h uint64) bool {
 	x := &sh.Index
 	old := x.page(h)
-	if old.live <= indexMaxUsed/2 {
+	if old.live <= IndexMaxUsed/2 {
 		entries := old.entries
 		*old = indexPage{depth: old.depth}
 		for _, e := range entries {

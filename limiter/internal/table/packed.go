@@ -19,9 +19,9 @@ import (
 // amount is stored as units <<1 if it is a whole number of units, otherwise as milliunits <<1 | 1. The lines "subwindow",
 // "counter" and "peer" list the fields of a [Subwindow], a [wire.TransferCounter] and a [PeerState].
 //
-//	bucket     algorithm | packedSlot | packedOwn | packedCanWait (1) ·
-//	           with packedSlot: the main slot (4); without: the ID (16) ·
-//	           with packedOwn: the tenant (4) · without packedSlot: the window length in seconds ·
+//	bucket     algorithm | PackedSlot | packedOwn | packedCanWait (1) ·
+//	           with PackedSlot: the main slot (4); without: the ID (16) ·
+//	           with packedOwn: the tenant (4) · without PackedSlot: the window length in seconds ·
 //	           limit · number of subwindows <<2 | number of peers, or packedMore ·
 //	           with packedMore: number of peers · number of further slots · each further slot ·
 //	           each subwindow · each peer
@@ -43,9 +43,9 @@ const (
 	packedOwn = 0x04
 	// packedCanWait is set in the first byte only if Bucket.CanWait is true.
 	packedCanWait = 0x08
-	// packedSlot is set in the first byte if the packed bucket omits its ID and window length. Both are then read from the
+	// PackedSlot is set in the first byte if the packed bucket omits its ID and window length. Both are then read from the
 	// bucket's first slot in the records file, its main slot.
-	packedSlot = 0x10
+	PackedSlot = 0x10
 	// packedMore is an escape value for the two bits that hold a packed bucket's number of peers. It means that the numbers of
 	// peers and of record slots follow separately. It is used for more than two peers, or more than one entry in Bucket.Slots.
 	packedMore = 3
@@ -120,7 +120,7 @@ func appendMilliunits(p []byte, amount int64) []byte {
 }
 
 // AppendPacked appends the packed (serialized) form of b to p. The caller must first check b.Packable.
-func (r *recordFile) AppendPacked(p []byte, b *Bucket) []byte {
+func (r *RecordFile) AppendPacked(p []byte, b *Bucket) []byte {
 	if b.Alg == rule.TokenBucket {
 		return b.appendPackedTokens(p)
 	}
@@ -133,7 +133,7 @@ func (r *recordFile) AppendPacked(p []byte, b *Bucket) []byte {
 	}
 	first := len(p)
 	if main != NoSlot {
-		p = binary.LittleEndian.AppendUint32(append(p, byte(b.Alg)|packedSlot), uint32(main))
+		p = binary.LittleEndian.AppendUint32(append(p, byte(b.Alg)|PackedSlot), uint32(main))
 		if b.Tenant != r.Tenants.At(int(main)) {
 			p = appendTenant(p, first, b.Tenant)
 		}
@@ -192,11 +192,11 @@ func appendTenant(p []byte, first int, tenant rule.Tenant) []byte {
 }
 
 // packedTenant returns the tenant of the bucket that is packed in p.
-func (r *recordFile) packedTenant(p []byte) rule.Tenant {
-	switch p[0] & (packedSlot | packedOwn) {
-	case packedSlot:
+func (r *RecordFile) packedTenant(p []byte) rule.Tenant {
+	switch p[0] & (PackedSlot | packedOwn) {
+	case PackedSlot:
 		return r.Tenants.At(int(binary.LittleEndian.Uint32(p[1:])))
-	case packedSlot | packedOwn:
+	case PackedSlot | packedOwn:
 		return rule.Tenant(binary.LittleEndian.Uint32(p[1+4:]))
 	case packedOwn:
 		return rule.Tenant(binary.LittleEndian.Uint32(p[1+len(rule.BucketID{}):]))
@@ -321,10 +321,10 @@ func (u *unpacker) milliunits() int64 {
 }
 
 // PackedID returns the ID of the bucket that is packed in p.
-func (r *recordFile) PackedID(p []byte) (id rule.BucketID) {
-	if p[0]&packedSlot != 0 {
+func (r *RecordFile) PackedID(p []byte) (id rule.BucketID) {
+	if p[0]&PackedSlot != 0 {
 		s := r.slot(int32(binary.LittleEndian.Uint32(p[1:])))
-		putWords(&id, s[1], s[2])
+		PutWords(&id, s[1], s[2])
 		return id
 	}
 	copy(id[:], p[1:])
@@ -332,13 +332,13 @@ func (r *recordFile) PackedID(p []byte) (id rule.BucketID) {
 }
 
 // Unpack decodes the packed bucket p into b. b must be empty, except for memory that it keeps for reuse.
-func (r *recordFile) Unpack(p []byte, b *Bucket) { r.unpack(p, b, true) }
+func (r *RecordFile) Unpack(p []byte, b *Bucket) { r.unpack(p, b, true) }
 
 // unpack is like Unpack, but leaves b.Peers empty unless withPeers is true.
-func (r *recordFile) unpack(p []byte, b *Bucket, withPeers bool) {
+func (r *RecordFile) unpack(p []byte, b *Bucket, withPeers bool) {
 	b.ID = r.PackedID(p)
 	b.Tenant = r.packedTenant(p)
-	b.NoTenant = b.Tenant == 0 && p[0]&(packedOwn|packedSlot) == packedOwn
+	b.NoTenant = b.Tenant == 0 && p[0]&(packedOwn|PackedSlot) == packedOwn
 	u := unpacker{p}
 	var main int32
 	b.Alg, b.Span, main = u.name(r)
@@ -377,11 +377,11 @@ func (r *recordFile) unpack(p []byte, b *Bucket, withPeers bool) {
 }
 
 // name reads a packed bucket from its first byte to its window length. The result main is its main slot in r, or NoSlot.
-func (u *unpacker) name(r *recordFile) (alg rule.Algorithm, span rule.Span, main int32) {
+func (u *unpacker) name(r *RecordFile) (alg rule.Algorithm, span rule.Span, main int32) {
 	first := u.byte()
 	alg = rule.Algorithm(first & packedAlg)
 	tenantLen := int(flagIf(first&packedOwn != 0, 4))
-	if first&packedSlot == 0 {
+	if first&PackedSlot == 0 {
 		u.p = u.p[len(rule.BucketID{})+tenantLen:]
 		return alg, rule.SpanOf(int64(u.uvarint())), NoSlot
 	}

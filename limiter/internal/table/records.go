@@ -57,7 +57,7 @@ const (
 	spareSlots = 3 << 17
 
 	wordLost = 6 // the index of the header word with the time up to which records may be missing
-	wordUsed = 7 // the index of the header word that counts the slots ever used
+	WordUsed = 7 // the index of the header word that counts the slots ever used
 
 	shapeAlg      = 22      // the position of the algorithm in the upper half of a slot's word 0 (the "shape")
 	shapeOverflow = 1 << 26 // the bit in the upper half of a slot's word 0 that marks an overflow bucket
@@ -68,8 +68,8 @@ const (
 	winCount   = 1<<31 - 1 // the mask of one encoded count
 )
 
-// recordFile is the mapped records file. A slot is guarded by the lock of the shard that claimed it.
-type recordFile struct {
+// RecordFile is the mapped records file. A slot is guarded by the lock of the shard that claimed it.
+type RecordFile struct {
 	Words []uint64
 	slots int
 	path  string // "" if the file is only in memory, as in tests
@@ -80,7 +80,7 @@ type recordFile struct {
 	Tenants mapped.Tenants
 	room    *room.Account
 
-	// mu guards free, inUse, backed, stuck, and the header words wordLost and wordUsed.
+	// mu guards free, inUse, backed, stuck, and the header words wordLost and WordUsed.
 	mu sync.Mutex
 	// free is the head of a linked list of the freed slots: the first slot's number plus 1, or 0 if the list is empty. Word 1 of
 	// each freed slot holds the next slot's number plus 1. So the list needs no extra memory, and slots that were never used are
@@ -108,8 +108,8 @@ func BootWords(boot string) (uint64, uint64) {
 
 // NewRecords initializes an empty records file with the given number of slots. The slice words must be all zero. The parameter
 // lostThrough is the time up to which records may be missing, in Unix milliseconds.
-func NewRecords(words []uint64, slots int, boot string, lostThrough int64) *recordFile {
-	r := &recordFile{Words: words, slots: slots, backed: slots}
+func NewRecords(words []uint64, slots int, boot string, lostThrough int64) *RecordFile {
+	r := &RecordFile{Words: words, slots: slots, backed: slots}
 	b0, b1 := BootWords(boot)
 	h := [5]uint64{clock.RecordMagic, recordVersion, uint64(slots), b0, b1}
 	r.set(wordLost, uint64(lostThrough))
@@ -123,21 +123,21 @@ func NewRecords(words []uint64, slots int, boot string, lostThrough int64) *reco
 // OpenRecords reads the records file of an earlier process from words. The result restored holds all the file's records. The
 // result lostThrough is the time up to which records may be missing, in Unix milliseconds. The result ok is false if words is not
 // a records file, is damaged, or has another version or boot ID.
-func OpenRecords(words []uint64, boot string) (r *recordFile, restored []Record, lostThrough int64, ok bool) {
+func OpenRecords(words []uint64, boot string) (r *RecordFile, restored []Record, lostThrough int64, ok bool) {
 	if len(words) < mapped.HeaderWords {
 		return nil, nil, 0, false
 	}
 	slots := words[2]
 	intact := words[0] == clock.RecordMagic && words[1] == recordVersion && words[5] == clock.HashWords(words[:5]...)
 	sizeMatches := slots <= mapped.MaxSlots && uint64(len(words)) == mapped.HeaderWords+slots*mapped.SlotWords
-	if !intact || !sizeMatches || words[wordUsed] > slots {
+	if !intact || !sizeMatches || words[WordUsed] > slots {
 		return nil, nil, 0, false
 	}
 	if b0, b1 := BootWords(boot); words[3] != b0 || words[4] != b1 {
 		return nil, nil, 0, false
 	}
-	r = &recordFile{Words: words, slots: int(slots), backed: int(slots)}
-	for i := int32(words[wordUsed]) - 1; i >= 0; i-- {
+	r = &RecordFile{Words: words, slots: int(slots), backed: int(slots)}
+	for i := int32(words[WordUsed]) - 1; i >= 0; i-- {
 		s := r.slot(i)
 		if s[0] == 0 {
 			r.pushFree(i)
@@ -162,7 +162,7 @@ func OpenRecords(words []uint64, boot string) (r *recordFile, restored []Record,
 			return nil, nil, 0, false
 		}
 		r.inUse++
-		putWords(&w.ID, s[1], s[2])
+		PutWords(&w.ID, s[1], s[2])
 		had := len(restored)
 		switch {
 		case w.Lane.IsGrant():
@@ -186,7 +186,7 @@ func OpenRecords(words []uint64, boot string) (r *recordFile, restored []Record,
 
 // appendWindows appends a copy of w to restored for each fixed window in the slot w.Slot. The result ok is false if
 // the slot is damaged.
-func (r *recordFile) appendWindows(restored []Record, w Record) (_ []Record, ok bool) {
+func (r *RecordFile) appendWindows(restored []Record, w Record) (_ []Record, ok bool) {
 	s := r.slot(w.Slot)
 	for odd := range int64(2) {
 		c := s[4+odd]
@@ -217,24 +217,26 @@ func slotCheck(shape uint32, id0, id1 uint64) uint32 {
 	return uint32(clock.HashWords(uint64(shape), id0, id1)) | 1
 }
 
-func putWords(id *rule.BucketID, a, b uint64) {
+// PutWords sets an ID to the two words that [GetWords] returns.
+func PutWords(id *rule.BucketID, a, b uint64) {
 	*(*[2]uint64)(unsafe.Pointer(id)) = [2]uint64{a, b}
 }
 
-func getWords(id *rule.BucketID) (a, b uint64) {
+// GetWords returns an ID as two words in the byte order of this machine.
+func GetWords(id *rule.BucketID) (a, b uint64) {
 	var w [2]uint64
 	copy(unsafe.Slice((*byte)(unsafe.Pointer(&w)), 16), id[:])
 	return w[0], w[1]
 }
 
 // at returns the index in r.Words of a slot's first word.
-func (r *recordFile) at(slot int32) int { return mapped.HeaderWords + int(slot)*mapped.SlotWords }
+func (r *RecordFile) at(slot int32) int { return mapped.HeaderWords + int(slot)*mapped.SlotWords }
 
-func (r *recordFile) slot(slot int32) []uint64 { return r.Words[r.at(slot):][:mapped.SlotWords] }
+func (r *RecordFile) slot(slot int32) []uint64 { return r.Words[r.at(slot):][:mapped.SlotWords] }
 
 // set stores w in word i of the file. The store is atomic and ordered. So if the process is killed, the next process sees all
 // stores up to some point, and no partial store.
-func (r *recordFile) set(i int, w uint64) {
+func (r *RecordFile) set(i int, w uint64) {
 	atomic.StoreUint64(&r.Words[i], w)
 	if r.Stored != nil {
 		r.Stored()
@@ -242,14 +244,14 @@ func (r *recordFile) set(i int, w uint64) {
 }
 
 // pushFree adds an empty slot to the list of free slots.
-func (r *recordFile) pushFree(slot int32) {
+func (r *RecordFile) pushFree(slot int32) {
 	r.set(r.at(slot)+1, r.free)
 	r.free = uint64(slot) + 1
 }
 
 // popFree allocates a slot for a window. The parameter begin is the window's start in Unix milliseconds. If the file is full,
 // popFree notes in the header that a record is missing, and returns NoSlot.
-func (r *recordFile) popFree(begin int64) int32 {
+func (r *RecordFile) popFree(begin int64) int32 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.free != 0 {
@@ -258,12 +260,12 @@ func (r *recordFile) popFree(begin int64) int32 {
 		r.inUse++
 		return slot
 	}
-	used := r.Words[wordUsed]
+	used := r.Words[WordUsed]
 	if used >= uint64(r.backed) {
 		r.NoteLost(begin)
 		return NoSlot
 	}
-	r.set(wordUsed, used+1)
+	r.set(WordUsed, used+1)
 	r.inUse++
 	return int32(used)
 }
@@ -271,7 +273,7 @@ func (r *recordFile) popFree(begin int64) int32 {
 // NoteLost notes in the header that a window could not be recorded. The parameter begin is the window's start in Unix
 // milliseconds. After a restart, any window that began at or before that time and has no record counts as lost: the node has no
 // share in it. The caller holds r.mu.
-func (r *recordFile) NoteLost(begin int64) {
+func (r *RecordFile) NoteLost(begin int64) {
 	if begin > int64(r.Words[wordLost]) || r.Words[wordLost] == 0 {
 		r.set(wordLost, uint64(begin))
 	}
@@ -279,7 +281,7 @@ func (r *recordFile) NoteLost(begin int64) {
 
 // Usage returns the number of slots that hold records, and the total number of slots. While the file cannot grow, the total
 // includes only the slots that have disk space.
-func (r *recordFile) Usage() (used, total int) {
+func (r *RecordFile) Usage() (used, total int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.stuck {
@@ -290,15 +292,15 @@ func (r *recordFile) Usage() (used, total int) {
 
 // NeedsGrow reports whether Grow should run at once: the slots with disk space are running out, although the file has more
 // slots. It returns false after Grow has failed, because an immediate second attempt would fail too.
-func (r *recordFile) NeedsGrow() bool {
+func (r *RecordFile) NeedsGrow() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return !r.stuck && r.backed < r.slots && r.backed-int(r.Words[wordUsed]) < spareSlots/2
+	return !r.stuck && r.backed < r.slots && r.backed-int(r.Words[WordUsed]) < spareSlots/2
 }
 
 // Grow reserves disk space for spareSlots more slots if they are running out. So the file takes disk space in proportion to the
 // buckets that the node has had. If Grow fails or comes too late, the file counts as full. Calls of Grow must not overlap.
-func (r *recordFile) Grow() error {
+func (r *RecordFile) Grow() error {
 	// Only Grow changes r.stuck and r.backed, so it can read them without the lock.
 	if !r.stuck && !r.NeedsGrow() {
 		return nil
@@ -325,7 +327,7 @@ func (r *recordFile) Grow() error {
 // header. Without a valid old file, it is the parameter unproven: the latest time at which earlier processes may have spent.
 func LoadRecords(
 	dir string, maxBuckets int, boot string, unproven int64,
-) (r *recordFile, restored []Record, lostThrough int64, err error) {
+) (r *RecordFile, restored []Record, lostThrough int64, err error) {
 	path := filepath.Join(dir, RecordsName)
 	slots := slotCount(maxBuckets)
 	lostThrough = unproven
@@ -335,7 +337,7 @@ func LoadRecords(
 		case ok && old.slots >= slots: // a smaller file might not hold all records
 			old.Unmap = unmap
 			old.path = path
-			old.backed = min(max(int(words[wordUsed]), spareSlots), old.slots)
+			old.backed = min(max(int(words[WordUsed]), spareSlots), old.slots)
 			// Restoring a record in an old format needs a new slot, so the file must have spare slots already. If the disk is
 			// full, the limiter's next call of Grow reports it.
 			_ = old.Grow()

@@ -39,7 +39,7 @@ type grantRecord struct {
 }
 
 // grant reads a grant's slot.
-func (r *recordFile) grant(slot int32) grantRecord {
+func (r *RecordFile) grant(slot int32) grantRecord {
 	s := r.slot(slot)
 	return grantRecord{n: r.firstSubwindow(slot), peer: s[4], counter: wire.TransferCounter{
 		Kind: wire.TransferGrant, Out: r.lane(slot) == laneGrantGiven,
@@ -49,7 +49,7 @@ func (r *recordFile) grant(slot int32) grantRecord {
 
 // putGrant stores g in a slot of b, and returns the slot. It returns NoSlot if g needs a new slot and the file is half full. The
 // rest of the file is for the counts, because a node without those has no share after a restart.
-func (r *recordFile) putGrant(b *Bucket, g grantRecord) int32 {
+func (r *RecordFile) putGrant(b *Bucket, g grantRecord) int32 {
 	ln, inc := laneGrantReceived, g.counter.Inc
 	if g.counter.Out {
 		ln = laneGrantGiven
@@ -77,7 +77,7 @@ func (r *recordFile) putGrant(b *Bucket, g grantRecord) int32 {
 }
 
 // eraseGrants frees the slots of the grants that are booked in subwindow n of b.
-func (r *recordFile) eraseGrants(b *Bucket, n int64) {
+func (r *RecordFile) eraseGrants(b *Bucket, n int64) {
 	b.Slots = slices.DeleteFunc(b.Slots, func(slot int32) bool {
 		ended := r.lane(slot).IsGrant() && r.firstSubwindow(slot) == n
 		if ended {

@@ -47,9 +47,9 @@ const (
 // the count's number <<3 | the byte's position. Position 0 is the lowest byte.
 type lane uint8
 
-func (r *recordFile) lane(slot int32) lane { return lane(r.slot(slot)[0] >> (32 + shapeLane)) }
+func (r *RecordFile) lane(slot int32) lane { return lane(r.slot(slot)[0] >> (32 + shapeLane)) }
 
-func (r *recordFile) firstSubwindow(slot int32) int64 { return int64(uint32(r.slot(slot)[3])) }
+func (r *RecordFile) firstSubwindow(slot int32) int64 { return int64(uint32(r.slot(slot)[3])) }
 
 // ringPlace returns where a slot stores its byte for subwindow n: the index of the word, and the bit position in that word.
 func ringPlace(n int64) (word int, shift uint64) {
@@ -58,7 +58,7 @@ func ringPlace(n int64) (word int, shift uint64) {
 }
 
 // digit returns the byte of a count that a slot holds for subwindow n. It returns 0 if the slot does not cover n.
-func (r *recordFile) digit(slot int32, n int64) byte {
+func (r *RecordFile) digit(slot int32, n int64) byte {
 	if uint64(n-r.firstSubwindow(slot)) >= RingLen {
 		return 0
 	}
@@ -68,7 +68,7 @@ func (r *recordFile) digit(slot int32, n int64) byte {
 
 // WriteSubwindow stores the counters of win in the records of the sliding-window bucket b. It rounds used and lent up to whole
 // units, and borrowed down.
-func (r *recordFile) WriteSubwindow(b *Bucket, win *Subwindow) {
+func (r *RecordFile) WriteSubwindow(b *Bucket, win *Subwindow) {
 	var old [3]int64
 	for _, slot := range b.Slots {
 		if ln := r.lane(slot); !ln.IsGrant() {
@@ -101,7 +101,7 @@ func (r *recordFile) WriteSubwindow(b *Bucket, win *Subwindow) {
 // putDigit stores one byte of a count of subwindow n, and returns the slot that it used. The parameter ln says which byte of
 // which count. If the slot holds only zeros afterwards, it is freed. If no slot is available, putDigit returns NoSlot, and after
 // a restart the node has no share in the subwindow.
-func (r *recordFile) putDigit(b *Bucket, ln lane, n int64, digit byte) int32 {
+func (r *RecordFile) putDigit(b *Bucket, ln lane, n int64, digit byte) int32 {
 	i := slices.IndexFunc(b.Slots, func(s int32) bool { return r.lane(s) == ln && r.digit(s, n) != 0 })
 	if i < 0 {
 		i = r.slotFor(b, ln, n)
@@ -123,7 +123,7 @@ func (r *recordFile) putDigit(b *Bucket, ln lane, n int64, digit byte) int32 {
 // slotFor finds a slot that can store one byte of a count of subwindow n, and returns the slot's index in b.Slots. The parameter
 // ln says which byte of which count. If no slot covers n, slotFor shifts a slot's range of subwindows forward, or allocates a new
 // slot. If both fail, it notes in the file's header that a record is missing, and returns -1.
-func (r *recordFile) slotFor(b *Bucket, ln lane, n int64) int {
+func (r *RecordFile) slotFor(b *Bucket, ln lane, n int64) int {
 	g := b.Grid()
 	// The node can still record a transfer for subwindow n when its clock has reached subwindow n+15. So if no slot is available,
 	// the file's header must say that records may be missing up to the start of subwindow n+15.
@@ -155,7 +155,7 @@ func (r *recordFile) slotFor(b *Bucket, ln lane, n int64) int {
 // rotate shifts the range of subwindows that a slot covers forward until it includes n. For example, a slot for 100 to 119 covers
 // 102 to 121 after a call with n = 121. rotate returns false if the shift would drop a byte other than 0, or if n lies before the
 // range.
-func (r *recordFile) rotate(slot int32, n int64) bool {
+func (r *RecordFile) rotate(slot int32, n int64) bool {
 	first, to := r.firstSubwindow(slot), n-RingLen+1
 	for k := first; k < min(to, first+RingLen); k++ {
 		if r.digit(slot, k) != 0 {
@@ -170,7 +170,7 @@ func (r *recordFile) rotate(slot int32, n int64) bool {
 
 // appendDigits reads the sliding-window slot w.Slot into w.N and w.Digits, and appends w to restored. If the slot holds only
 // zeros, it appends nothing.
-func (r *recordFile) appendDigits(restored []Record, w Record) []Record {
+func (r *RecordFile) appendDigits(restored []Record, w Record) []Record {
 	w.N = r.firstSubwindow(w.Slot)
 	for i := range w.Digits {
 		w.Digits[i] = r.digit(w.Slot, w.N+int64(i))

@@ -10,7 +10,7 @@ import (
 // Claim writes the first record of win, a fixed window of b, and returns the slot that holds it. A slot has space for two
 // windows, so Claim prefers one that b already uses. If the file is full, Claim returns NoSlot. If the node then restarts, it has
 // no share in this window, nor in any earlier window without a record.
-func (r *recordFile) Claim(b *Bucket, win *Subwindow) int32 {
+func (r *RecordFile) Claim(b *Bucket, win *Subwindow) int32 {
 	if win.N < 0 || win.N > math.MaxUint32 { // The clock shows a time before 1970 or in the far future.
 		r.mu.Lock()
 		r.NoteLost(b.Span.Begin(win.N))
@@ -41,12 +41,12 @@ func (r *recordFile) Claim(b *Bucket, win *Subwindow) int32 {
 
 // assign fills a newly allocated slot for the bucket b. The parameter shape holds the bits for b's algorithm and flags, and
 // content holds words 3 to 5 of the slot. Word 0 is written last, because it makes the slot valid.
-func (r *recordFile) assign(slot int32, b *Bucket, shape uint32, content [3]uint64) {
+func (r *RecordFile) assign(slot int32, b *Bucket, shape uint32, content [3]uint64) {
 	shape |= uint32(b.Span.Window())
 	if b.Overflow {
 		shape |= shapeOverflow
 	}
-	id0, id1 := getWords(&b.ID)
+	id0, id1 := GetWords(&b.ID)
 	at := r.at(slot)
 	r.set(at+1, id0)
 	r.set(at+2, id1)
@@ -79,7 +79,7 @@ func recordWord(win *Subwindow) uint64 {
 }
 
 // update stores the counters of the fixed window win in its existing slot.
-func (r *recordFile) update(win *Subwindow) {
+func (r *RecordFile) update(win *Subwindow) {
 	at := r.at(win.Slot) + 4 + int(win.N&1)
 	if w := recordWord(win); w != r.Words[at] {
 		r.set(at, w)
@@ -87,12 +87,12 @@ func (r *recordFile) update(win *Subwindow) {
 }
 
 // span returns the window length of the bucket that owns slot.
-func (r *recordFile) span(slot int32) rule.Span {
+func (r *RecordFile) span(slot int32) rule.Span {
 	return rule.SpanOf(int64(r.slot(slot)[0] >> 32 & (1<<shapeAlg - 1)))
 }
 
 // Erase removes the record of the fixed window n from slot. If the slot holds no other window, Erase frees it.
-func (r *recordFile) Erase(slot int32, n int64) {
+func (r *RecordFile) Erase(slot int32, n int64) {
 	at := r.at(slot)
 	r.set(at+4+int(n&1), 0)
 	if r.Words[at+5-int(n&1)] == 0 {
@@ -101,7 +101,7 @@ func (r *recordFile) Erase(slot int32, n int64) {
 }
 
 // vacate frees a slot that holds no record.
-func (r *recordFile) vacate(slot int32) {
+func (r *RecordFile) vacate(slot int32) {
 	r.count(slot, -1)
 	r.set(r.at(slot), 0)
 	r.mu.Lock()
@@ -112,7 +112,7 @@ func (r *recordFile) vacate(slot int32) {
 
 // compact merges b's half-empty slots. A slot has space for one even-numbered and one odd-numbered window, so windows 7 and 8 can
 // share one. Each record is copied before the original is erased, so a crash in between loses nothing.
-func (r *recordFile) compact(b *Bucket) {
+func (r *RecordFile) compact(b *Bucket) {
 	for i := range b.Subwindows {
 		w := &b.Subwindows[i]
 		odd := int(w.N & 1)
@@ -135,7 +135,7 @@ func (r *recordFile) compact(b *Bucket) {
 }
 
 // CopyFrom writes records that were read from another file into r. It sets the Slot of each record to its new slot.
-func (r *recordFile) CopyFrom(restored []Record) {
+func (r *RecordFile) CopyFrom(restored []Record) {
 	var b *Bucket
 	for i := range restored {
 		w := &restored[i]

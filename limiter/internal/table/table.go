@@ -80,7 +80,7 @@ type Table struct {
 	// Boot is a hash of the machine's boot ID, which changes with each reboot. The mapped files are valid only under this ID.
 	Boot uint64
 	// Records is the records file, or nil if the node keeps no files.
-	Records *recordFile
+	Records *RecordFile
 
 	// History says at which wall-clock times the node may act now, and at which it may have acted before.
 	History atomic.Pointer[clock.History]
@@ -116,7 +116,7 @@ type Config struct {
 	Boot        uint64
 	LostThrough int64
 	StartMono   int64 // the monotonic clock when the process started, in nanoseconds
-	Records     *recordFile
+	Records     *RecordFile
 	Restored    []Record          // the records that earlier processes left in the records file
 	Tokens      *mapped.TokenFile // the token file, or nil if the node keeps no files
 }
@@ -167,7 +167,7 @@ type Shard struct {
 	// updated counts the packed buckets for which peers have recently sent updates.
 	updated recentBuckets
 	// Records is the same file as Table.Records.
-	Records *recordFile
+	Records *RecordFile
 	room    *room.Account
 	Index   index
 	Arena   arena.Arena
@@ -194,10 +194,10 @@ type Shard struct {
 	crowded uint
 	// DirtyBlock is where gossip continues its search for packed (serialized) buckets with unsent changes. It holds one address
 	// in Arena for each queue in Dirty.
-	DirtyBlock [dirtyKinds]arena.Block
+	DirtyBlock [DirtyKinds]arena.Block
 	// Dirty holds the queues of buckets whose changes wait to be gossiped, such as DirtyUrgent. Each entry
 	// is an index in Slab. A packed (serialized) bucket has no such index, so it is marked in Arena instead.
-	Dirty [dirtyKinds][]int32
+	Dirty [DirtyKinds][]int32
 	// Borrowers holds the Slab indexes of the token buckets that have borrowed tokens. An index may refer to a bucket that has
 	// since been removed.
 	Borrowers []int32

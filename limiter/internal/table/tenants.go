@@ -73,19 +73,19 @@ func (tb *Table) PublicTenant(b *Bucket) rule.Tenant {
 }
 
 // count adds n to the number of slots that the tenant of a used slot holds.
-func (r *recordFile) count(slot int32, n int) {
+func (r *RecordFile) count(slot int32, n int) {
 	if tenant := r.Tenants.At(int(slot)); tenant != 0 && r.slot(slot)[0]>>32&shapeOverflow == 0 {
 		r.room.Add(tenant, 0, n)
 	}
 }
 
 // countIn counts the used slots in a, now and from now on. r may be nil.
-func (r *recordFile) countIn(a *room.Account) {
+func (r *RecordFile) countIn(a *room.Account) {
 	if r == nil {
 		return
 	}
 	r.room = a
-	for slot := range int32(r.Words[wordUsed]) {
+	for slot := range int32(r.Words[WordUsed]) {
 		if r.slot(slot)[0] != 0 {
 			r.count(slot, 1)
 		}
@@ -94,7 +94,7 @@ func (r *recordFile) countIn(a *room.Account) {
 
 // LoadTenants opens the file that lists the tenant of each slot, and makes r.Unmap close it too. The list starts empty if the
 // records file has changed its size.
-func (r *recordFile) LoadTenants() (err error) {
+func (r *RecordFile) LoadTenants() (err error) {
 	r.Tenants, err = mapped.LoadTenants(r.path, r.slots, r.backed, true)
 	if err == nil {
 		unmap := r.Unmap
@@ -104,7 +104,7 @@ func (r *recordFile) LoadTenants() (err error) {
 }
 
 // EraseAll erases all records of b.
-func (r *recordFile) EraseAll(b *Bucket) {
+func (r *RecordFile) EraseAll(b *Bucket) {
 	for _, slot := range b.Slots {
 		r.vacate(slot)
 	}

@@ -106,9 +106,9 @@ func (bs *Buckets) onClock(t rule.Instant, from uint16, h wire.Header, m *wire.C
 	}
 }
 
-// count adds admitted units to tk.Counted, the total that the auditor checks. The total starts again from 0 if the bucket was
+// Count adds admitted units to tk.Counted, the total that the auditor checks. The total starts again from 0 if the bucket was
 // full, or if counting began too long ago. The parameter nanos is the length of the rule's window.
-func count(tk *table.Tokens, units, nanos int64) {
+func Count(tk *table.Tokens, units, nanos int64) {
 	if tk.Inexact() {
 		return
 	}
@@ -119,7 +119,7 @@ func count(tk *table.Tokens, units, nanos int64) {
 	tk.Counted = min(tk.Counted+units, rule.MaxWireUnit)
 }
 
-// uncount undoes the preceding call of [count] with the same units. The bucket must not have been refilled between the two calls.
+// uncount undoes the preceding call of [Count] with the same units. The bucket must not have been refilled between the two calls.
 func uncount(tk *table.Tokens, units int64) {
 	if !tk.Inexact() {
 		tk.Counted = max(tk.Counted-units, 0)

@@ -103,7 +103,7 @@ func (ev *Evidence) raiseToProven(b *table.Bucket, ps *roster.Phases, limit, bur
 			continue
 		}
 		q := p
-		quiet, untouched := idleFor(c, tag)
+		quiet, untouched := IdleFor(c, tag)
 		full := untouched && quiet >= fill
 		if full || !ev.tb.Disabled.Keeps(rule.SummaryOfSpending) { // case 1 in summary.go
 			q.content = burst * rule.Unit

@@ -27,7 +27,7 @@ import (
 // Each node can reason like this alone, so the nodes need not agree on a summary.
 //
 // An encoded summary has the following format. The capitalized names are fields of roster.SpendSummary. The numbers are unsigned
-// varints, and each element of Ages is one byte (see ageCode).
+// varints, and each element of Ages is one byte (see AgeCode).
 //
 //	magic (8 bytes) · Known · Due · Taken · length of the node IDs · the node IDs, one on each line · Ages
 
@@ -42,35 +42,35 @@ const (
 	// maxSummaries is how many summaries of the cluster's spending a node keeps. The newest one is not always enough: it knows
 	// nothing about the spending of nodes that have died, so an older one may reach further into the past.
 	maxSummaries = 3
-	// ageUntouched is the age code for buckets that have no recent spending.
-	ageUntouched = 255
+	// AgeUntouched is the age code for buckets that have no recent spending.
+	AgeUntouched = 255
 )
 
-// ageCode encodes a duration in one byte. It rounds the duration down to whole seconds with four significant bits, so 100 s
+// AgeCode encodes a duration in one byte. It rounds the duration down to whole seconds with four significant bits, so 100 s
 // become 96 s.
-func ageCode(nanos int64) byte {
+func AgeCode(nanos int64) byte {
 	s := uint64(min(max(nanos, 0), rule.MaxRefill) / 1e9)
 	e := max(bits.Len64(s)-4, 0)
 	return byte(uint64(e)<<3 + s>>e)
 }
 
-// ageOf returns the nanoseconds that a result of ageCode stands for.
-func ageOf(code byte) int64 {
+// AgeOf returns the nanoseconds that a result of AgeCode stands for.
+func AgeOf(code byte) int64 {
 	e := max(int64(code>>3)-1, 0)
 	return min((int64(code)-e<<3)<<e, rule.MaxRefill/1e9) * 1e9
 }
 
-// idleFor returns for how many nanoseconds a bucket had been unused on all nodes when the summary c was collected (c.At). The
+// IdleFor returns for how many nanoseconds a bucket had been unused on all nodes when the summary c was collected (c.At). The
 // parameter tag is a hash of the bucket's ID. The result untouched is true if c shows no recent spending: all tokens that it
 // knows to have been spent have been refilled since.
-func idleFor(c *roster.SpendSummary, tag uint64) (nanos int64, untouched bool) {
+func IdleFor(c *roster.SpendSummary, tag uint64) (nanos int64, untouched bool) {
 	code := c.Ages[tag&uint64(len(c.Ages)-1)]
 	nanos = c.Known
-	if code != ageUntouched {
-		nanos = min(nanos, ageOf(code))
+	if code != AgeUntouched {
+		nanos = min(nanos, AgeOf(code))
 	}
 	// The nodes answered at any time up to c.Ended, and a borrower may spend tokens for as long as their lease lasts.
-	return nanos - (c.Ended - c.At) - rule.LeaseNanos - rule.GraceNanos, code == ageUntouched
+	return nanos - (c.Ended - c.At) - rule.LeaseNanos - rule.GraceNanos, code == AgeUntouched
 }
 
 // later returns a copy of the spend summary c, brought forward to the time ms in Unix milliseconds. The summary must be that of
@@ -83,7 +83,7 @@ func later(c *roster.SpendSummary, ms int64) *roster.SpendSummary {
 	d.Known = min(c.Known+passed, 2*rule.MaxRefill)
 	d.Due = max(c.Due-passed, 0)
 	if d.Due == 0 {
-		d.Ages = []byte{ageUntouched}
+		d.Ages = []byte{AgeUntouched}
 	}
 	return &d
 }
@@ -129,7 +129,7 @@ func (ev *Evidence) OwnSummary(t rule.Instant) *roster.SpendSummary {
 	if ev.TokenFile == nil {
 		return nil
 	}
-	c := &roster.SpendSummary{Nodes: []string{ev.tb.Self}, Taken: t.Millis, Ages: []byte{ageUntouched}}
+	c := &roster.SpendSummary{Nodes: []string{ev.tb.Self}, Taken: t.Millis, Ages: []byte{AgeUntouched}}
 	for i := range ev.tb.Shards {
 		open := ev.summarizeShard(i, t.Mono+ev.TokenFile.Ahead, c)
 		if !open {
@@ -166,7 +166,7 @@ func (ev *Evidence) summarizeShard(shard int, fileClock int64, c *roster.SpendSu
 				step = len(f.Sets)
 			}
 			for ; at < len(c.Ages); at += step {
-				c.Ages[at] = min(c.Ages[at], ageCode(age))
+				c.Ages[at] = min(c.Ages[at], AgeCode(age))
 			}
 		})
 	}

@@ -62,7 +62,7 @@ func (bs *Buckets) Try(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule
 		bs.listClaim(b, ps) // Afterwards, the bucket no longer shows how long its present room has been free.
 	}
 	repay(b, ps, tk.Limit)
-	count(tk, c.Cost, b.Span.Nanos())
+	Count(tk, c.Cost, b.Span.Nanos())
 	spend(tk, cost)
 	tk.Missing += cost
 	if b.Overflow {

@@ -30,12 +30,12 @@ import (
 // windows that are shorter than one sweep. No single node is chosen to audit a bucket, because that node might be the one that is
 // cut off.
 
-// million is the scale of table.AuditStats.Unused, which counts millionths of a limit.
-const million = 1_000_000
+// Million is the scale of table.AuditStats.Unused, which counts millionths of a limit.
+const Million = 1_000_000
 
-// refusedSteps lets the field table.Subwindow.Refused fit in a byte. The field holds the part of the limit that was left when a
-// request was refused: 1 means nothing, and 1+refusedSteps the whole limit. 0 means that no request was refused.
-const refusedSteps = 254
+// RefusedSteps lets the field table.Subwindow.Refused fit in a byte. The field holds the part of the limit that was left when a
+// request was refused: 1 means nothing, and 1+RefusedSteps the whole limit. 0 means that no request was refused.
+const RefusedSteps = 254
 
 // tally is the sum of all nodes' known usage in one window.
 type tally struct {
@@ -61,8 +61,8 @@ func mayBeInherited(v *roster.View, g rule.Grid, n int64) bool {
 	return v.InheritedTo != 0 && g.Begin(n) < v.InheritedTo
 }
 
-// sum returns the tally of b's window that ends with subwindow n.
-func sum(b *table.Bucket, v *roster.View, n int64) (a tally) {
+// Sum returns the tally of b's window that ends with subwindow n.
+func Sum(b *table.Bucket, v *roster.View, n int64) (a tally) {
 	g := b.Grid()
 	a.Inexact = mayBeInherited(v, g, g.First(n))
 	for i := range b.Subwindows {
@@ -111,7 +111,7 @@ func (ws *Windows) Audit(sh *table.Shard, b *table.Bucket) {
 		}
 	}
 	for n := newest - 1; n <= newest; n++ {
-		if a := sum(b, ws.View.Load(), n); !a.Inexact && a.Used > a.limit*rule.Unit {
+		if a := Sum(b, ws.View.Load(), n); !a.Inexact && a.Used > a.limit*rule.Unit {
 			sh.NoteOver(table.AuditKey{ID: b.ID, N: n / g.Subwindows}, a.Used-a.limit*rule.Unit)
 		}
 	}
@@ -124,7 +124,7 @@ func auditDelay(tb *table.Table, s rule.Span) int64 { return min(int64(s)/2, 2*t
 // closeWindow adds the finished window that ends with subwindow w to the shard's audit statistics.
 func closeWindow(tb *table.Table, sh *table.Shard, b *table.Bucket, w *table.Subwindow) {
 	st := &sh.Stats.Audit
-	a := sum(b, tb.View.Load(), w.N)
+	a := Sum(b, tb.View.Load(), w.N)
 	if a.Inexact || a.late || a.limit == 0 {
 		st.Inexact++
 		return
@@ -136,8 +136,8 @@ func closeWindow(tb *table.Table, sh *table.Shard, b *table.Bucket, w *table.Sub
 	st.Contested++
 	// Count the units that stayed unused although a request was refused. Count no more than were left at the refusal: a sliding
 	// window may have freed more since, but those came too late for the request.
-	leftAtRefusal := int64(w.Refused-1) * million / refusedSteps
-	leftAtEnd := rule.MulFloor(max(a.limit*rule.Unit-a.Used, 0), million, a.limit*rule.Unit)
+	leftAtRefusal := int64(w.Refused-1) * Million / RefusedSteps
+	leftAtEnd := rule.MulFloor(max(a.limit*rule.Unit-a.Used, 0), Million, a.limit*rule.Unit)
 	st.Unused += uint64(min(leftAtRefusal, leftAtEnd))
 }
 
@@ -153,7 +153,7 @@ func noteRefusal(b *table.Bucket, n, left int64, c *rule.Charge) {
 	}
 	w.Refused = 1
 	if left >= c.Cost {
-		w.Refused += uint8(rule.MulFloor(left, refusedSteps, max(c.Rule.Limit, left)))
+		w.Refused += uint8(rule.MulFloor(left, RefusedSteps, max(c.Rule.Limit, left)))
 	}
 }
 

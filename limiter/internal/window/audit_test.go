@@ -262,7 +262,7 @@ func lendUnit(s *sim.Sim, donor, asker *sim.SimNode, lost bool) {
 	peer, _ := l.Peers.Find(donor.ID)
 	b := sh.Get(id)
 	var ask, cells wire.Outbox
-	l.Windows.SendAsk(sh, l.View.Load(), b, peer, &wire.AskMessage{BucketName: window.WireName(&l.Windows, b, n), Limit: rl.Limit, Want: rule.Unit}, s.Instant(asker), &ask)
+	l.Windows.SendAsk(sh, l.View.Load(), b, peer, &wire.AskMessage{BucketName: l.Windows.WireName(b, n), Limit: rl.Limit, Want: rule.Unit}, s.Instant(asker), &ask)
 	s.Cut[[2]int{donor.Index, asker.Index}] = lost
 	s.Transmit(asker, &ask)
 	sim.Tick(s, 3)

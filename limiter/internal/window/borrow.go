@@ -90,7 +90,7 @@ func (ws *Windows) Borrow(
 		return
 	}
 	r := v.Governing(g.Begin(n))
-	m := wire.AskMessage{BucketName: ws.wireName(b, n), Limit: limit}
+	m := wire.AskMessage{BucketName: ws.WireName(b, n), Limit: limit}
 	awaited := ws.expireAsks(sh, b, n, t)
 	need := cost + b.Ask.BySubwindow[n&1] - s.available - awaited
 	for need > 0 {
@@ -264,7 +264,7 @@ func (ws *Windows) askAhead(
 	b.Ask.BackoffUntil = t.Mono + table.AheadNanos
 	ws.passOnStranded(sh, v, b, n, limit, false, t, out)
 	if pos, spare := ws.chooseDonor(v, b, r, n, limit, t); spare >= 2*want {
-		m := wire.AskMessage{BucketName: ws.wireName(b, n), Limit: limit, Want: want, Extra: ahead - want}
+		m := wire.AskMessage{BucketName: ws.WireName(b, n), Limit: limit, Want: want, Extra: ahead - want}
 		ws.SendAsk(sh, v, b, r.Peers[pos], &m, t, out)
 	}
 }
@@ -274,8 +274,8 @@ func evenShare(r *roster.Version, limit int64) int64 {
 	return limit / int64(max(r.Size, 1)) * rule.Unit
 }
 
-// wireName returns the value that identifies subwindow n of b in packets.
-func (ws *Windows) wireName(b *table.Bucket, n int64) wire.BucketName {
+// WireName returns the value that identifies subwindow n of b in packets.
+func (ws *Windows) WireName(b *table.Bucket, n int64) wire.BucketName {
 	return wire.BucketName{
 		ID: b.ID, Rule: rule.Rule{Window: b.Span.Window(), Algorithm: b.Alg}, N: n, Tenant: ws.PublicTenant(b),
 	}

@@ -80,7 +80,7 @@ func (ws *Windows) Encode(
 	}
 	var c wire.Counters
 	ws.ownCounters(&c, sh, v, b, n, b.Limit, t)
-	name := ws.wireName(b, n)
+	name := ws.WireName(b, n)
 	buf := wire.AppendCounters(wire.AppendBucket(p.Buf, &name), &c)
 	if len(buf) > rule.MaxPacket {
 		return false

@@ -99,7 +99,7 @@ func (ws *Windows) awaitsRecheck(b *table.Bucket, n int64, t rule.Instant, w *ta
 func (ws *Windows) recheck(
 	sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, t rule.Instant, out *wire.Outbox,
 ) {
-	m := wire.AskMessage{BucketName: ws.wireName(b, n), Limit: limit}
+	m := wire.AskMessage{BucketName: ws.WireName(b, n), Limit: limit}
 	for i := range b.Peers {
 		if k := &b.Peers[i]; ws.needsRecheck(b, k, n, t) {
 			ws.SendAsk(sh, v, b, k.Peer, &m, t, out)

@@ -148,8 +148,8 @@ type peerShare struct {
 	lost bool  // true if the node has reported that it lost its counters
 }
 
-// peerShareOf estimates the share, in subwindow n, of the peer at position pos of r. k is the peer's last report, or nil.
-func peerShareOf(
+// PeerShareOf estimates the share, in subwindow n, of the peer at position pos of r. k is the peer's last report, or nil.
+func PeerShareOf(
 	v *roster.View, b *table.Bucket, r *roster.Version, pos int, k *table.PeerState, n, limit int64,
 ) (o peerShare) {
 	g, low := b.Grid(), rule.LowHash(&b.ID)
@@ -187,7 +187,7 @@ func peerShareOf(
 // ReportsLoss reports whether the peer at position pos of r has said that it lacks its counters of b in subwindow n.
 func ReportsLoss(v *roster.View, b *table.Bucket, r *roster.Version, pos int, n int64) bool {
 	k := peerState(b, r.Peers[pos])
-	return k != nil && k.Lost && peerShareOf(v, b, r, pos, k, n, k.Limit).lost
+	return k != nil && k.Lost && PeerShareOf(v, b, r, pos, k, n, k.Limit).lost
 }
 
 // spare returns the milliunits that a peer with the share o has free in subwindow n. k is the peer's last report, or nil.
@@ -215,7 +215,7 @@ func (ws *Windows) peerSpare(
 	if pos == r.Self || r.Left(pos) || !ws.askable(b, r.Peers[pos], k, n, t) {
 		return 0
 	}
-	o := peerShareOf(v, b, r, pos, k, n, limit)
+	o := PeerShareOf(v, b, r, pos, k, n, limit)
 	return o.spare(b.Grid(), k, n)
 }
 
@@ -358,7 +358,7 @@ func (ws *Windows) forecast(
 			continue
 		}
 		k := peerState(b, peer)
-		o := peerShareOf(v, b, r, pos, k, n, limit)
+		o := PeerShareOf(v, b, r, pos, k, n, limit)
 		lost = lost || o.lost
 		if k != nil {
 			f.add(g, n, o, &k.Counters)

@@ -106,7 +106,7 @@ func (ws *Windows) awaitsPledge(
 	for pos, peer := range r.Peers {
 		if need > 0 && pos != r.Self && !r.Left(pos) && !ws.Peers.At(peer).Suspect(t.Mono) {
 			k := peerState(b, peer)
-			o := peerShareOf(v, b, r, pos, k, n, limit)
+			o := PeerShareOf(v, b, r, pos, k, n, limit)
 			need -= o.spare(b.Grid(), k, n)
 		}
 	}

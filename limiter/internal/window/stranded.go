@@ -102,7 +102,7 @@ func (ws *Windows) worthSearch(
 	holders(v, g, n, func(r *roster.Version, pos int) {
 		peer := r.Peers[pos]
 		k := peerState(b, peer)
-		o := peerShareOf(v, b, r, pos, k, n, limit)
+		o := PeerShareOf(v, b, r, pos, k, n, limit)
 		// A peer that is only in an earlier roster may have been shut down.
 		departed := r != now && t.Mono-ws.Peers.At(peer).HeardAt.Load() > roster.AliveNanos
 		if o.lost {
@@ -415,7 +415,7 @@ func (ws *Windows) sendTransfers(
 	b *table.Bucket, peer uint16, transfers []wire.Transfer, t rule.Instant, out *wire.Outbox,
 ) {
 	m := wire.TransferMessage{
-		Receiver: ws.Peers.At(peer).Hash, BucketName: ws.wireName(b, transfers[0].N), Limit: b.Limit, Transfers: transfers,
+		Receiver: ws.Peers.At(peer).Hash, BucketName: ws.WireName(b, transfers[0].N), Limit: b.Limit, Transfers: transfers,
 	}
 	m.Inexact = slices.ContainsFunc(b.Subwindows, func(w table.Subwindow) bool { return w.Inexact }) ||
 		mayBeInherited(ws.View.Load(), b.Grid(), b.Grid().First(m.N))

@@ -1,4 +1,7 @@
-package table_test
+// The tests of package table that need a ledger or the simulator. Beside its tests of unexported names, they would make Go
+// compile every package between the table and the simulator a second time.
+
+package simulated_test
 
 import (
 	"encoding/binary"

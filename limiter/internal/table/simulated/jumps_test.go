@@ -1,4 +1,4 @@
-package table_test
+package simulated_test
 
 import (
 	"fmt"

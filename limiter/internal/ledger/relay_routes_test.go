@@ -1,9 +1,10 @@
-package ledger
+package ledger_test
 
 import (
 	"fmt"
 	"testing"
 
+	"sluice/limiter/internal/ledger"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/table"
 )
@@ -15,15 +16,15 @@ func TestRelay_Routes(t *testing.T) {
 		for i := range nodes {
 			st.Rosters[0].Nodes = append(st.Rosters[0].Nodes, fmt.Sprint("n", i))
 		}
-		size := segmentSize(nodes)
+		size := ledger.SegmentSize(nodes)
 		for self := range nodes {
-			l := New(table.Config{Self: fmt.Sprint("n", self), Inc: 1, SkewMillis: 1000, MaxBuckets: 64})
+			l := ledger.New(table.Config{Self: fmt.Sprint("n", self), Inc: 1, SkewMillis: 1000, MaxBuckets: 64})
 			l.SetState(st)
 			r := &l.View.Load().Rosters[0]
 			picked := map[uint16]bool{}
 			for range size {
-				l.Relay.turn++
-				mates, relays := l.routes(r, l.GossipPeers(), 1)
+				l.Relay.Turn++
+				mates, relays := l.Routes(r, l.GossipPeers(), 1)
 				if len(mates) > size || len(relays) > size || len(mates)+1 < min(size, nodes-self/size*size) {
 					t.Fatalf("%d nodes: node %d has %d mates and %d relays", nodes, self, len(mates), len(relays))
 				}

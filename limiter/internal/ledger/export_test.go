@@ -1,9 +1,0 @@
-package ledger
-
-const (
-	MaxQueuedBytes      = maxQueuedBytes
-	HeartbeatEvery      = heartbeatEvery
-	HeartbeatEveryLarge = heartbeatEveryLarge
-)
-
-var SegmentSize = segmentSize

@@ -1,3 +1,0 @@
-package tokenbucket
-
-var Count = count
