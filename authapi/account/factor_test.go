@@ -84,9 +84,26 @@ func TestFactor_Enrolment(t *testing.T) {
 	e.Want(remove(apitest.GoodPassword, ""), 403, "code_required")
 	e.Want(remove(apitest.GoodPassword, d.code(0)), 401, "wrong_code")
 	e.Want(remove(apitest.GoodPassword, d.code(1)), 204, "")
+	e.Want(remove(apitest.GoodPassword, d.code(1)), 404, "not_found")
 	e.Login(p)
 	enrol(e, p.Token)
 	e.Want(loginWith(e, p, d.recovery[0]), 401, "wrong_code")
+}
+
+func TestFactor_ConflictingChanges(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	p := e.Register()
+	_, outdated := beginEnrolment(e, p.Token)
+	d := enrol(e, p.Token)
+	e.Want(e.Send("PUT", totpPath, p.Token, outdated), 409, "conflict")
+
+	e.Cluster.BeforeNext(state.TypeSetSecondFactor, func() { // another request has replaced the factor
+		user, _ := e.Cluster.User(p.ID)
+		user.FactorAt++
+		e.Cluster.PutUser(*user)
+	})
+	e.Want(e.Send("DELETE", totpPath, p.Token, object{"password": apitest.GoodPassword, "code": d.code(1)}), 409, "conflict")
 }
 
 func TestFactor_CodesWorkOnce(t *testing.T) {

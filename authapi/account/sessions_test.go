@@ -329,6 +329,20 @@ func TestPasswordChange(t *testing.T) {
 	e.Want(change(newPassword, apitest.GoodPassword), 429, "rate_limit_exceeded")
 }
 
+func TestPasswordChange_LosesToAnotherChange(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	p := e.Register()
+	e.Cluster.SetOnPropose(func(cmd state.Command) (bool, error) {
+		if cmd.CommandType() == state.TypeSetPassword {
+			e.Cluster.ChangePasswordLocked(p.ID, "changed")
+		}
+		return false, nil
+	})
+	change := object{"current_password": apitest.GoodPassword, "new_password": "another-good-one-456"}
+	e.Want(e.Send("POST", "/api/v1/auth/password", p.Token, change), 409, "conflict")
+}
+
 // The password is changed while a sign-in with the old one is being checked.
 func TestLogin_PasswordChangedMeanwhile(t *testing.T) {
 	t.Parallel()
