@@ -21,8 +21,8 @@ func holdToContract(t testing.TB, req *http.Request, body string, a Answer) {
 	checker.Check(t, req, body, contract.Answer(a))
 }
 
-// reportCalls writes the checker's calls to a new file in the directory that CONTRACT_CALLS names, if that is set. No package calls
-// every operation, so the step contract of .ci/run compares the files of all packages.
+// reportCalls writes the checker's calls to a new file in the directory that CONTRACT_CALLS names, if that is set. No package gets
+// every status, so the step contract of .ci/run compares the files of all packages.
 func reportCalls() error {
 	dir := os.Getenv("CONTRACT_CALLS")
 	if dir == "" {

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -31,8 +32,8 @@ type Checker interface {
 	Check(t testing.TB, req *http.Request, body string, a Answer)
 	// CheckDocument fails the test if the document does not fit the schema of OpenAPI 3.1, or an example does not fit its schema.
 	CheckDocument(t testing.TB)
-	// Calls returns a line for each success that the document promises. The line says whether Check has seen that success:
-	// "called GET /livez 200" or "uncalled GET /readyz 200".
+	// Calls returns a line for each documented status, such as "GET /livez 200". If Check has seen the status, the line ends with
+	// the names of the tests that got it.
 	Calls() string
 }
 
@@ -51,7 +52,7 @@ type checker struct {
 	documented map[string][]string
 
 	mu   sync.Mutex
-	seen map[string]map[string]bool // operation -> status
+	seen map[string]map[string]bool // "GET /livez 200" -> names of top-level tests
 }
 
 // New returns a Checker for an OpenAPI document in JSON. It panics if it cannot read the document.
@@ -157,12 +158,7 @@ func (c *checker) Check(t testing.TB, req *http.Request, body string, a Answer) 
 		return // a sign-in provider with this name has kept its path
 	}
 	status := fmt.Sprint(a.Status)
-	c.mu.Lock()
-	if c.seen[name] == nil {
-		c.seen[name] = map[string]bool{}
-	}
-	c.seen[name][status] = true
-	c.mu.Unlock()
+	c.record(t, name+" "+status)
 	if !slices.Contains(c.documented[name], status) {
 		t.Errorf("%s answered %s, which its description leaves out: %s", name, status, a.Body)
 		return
@@ -282,19 +278,25 @@ func checkExamples(t testing.TB, where string, content iter.Seq2[string, *v3.Med
 	}
 }
 
+// record notes that the test got an answer, such as "GET /livez 200".
+func (c *checker) record(t testing.TB, answer string) {
+	test, _, _ := strings.Cut(t.Name(), "/")
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.seen[answer] == nil {
+		c.seen[answer] = map[string]bool{}
+	}
+	c.seen[answer][test] = true
+}
+
 func (c *checker) Calls() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var report strings.Builder
 	for name, statuses := range c.documented {
 		for _, status := range statuses {
-			switch {
-			case status >= "400":
-			case c.seen[name][status]:
-				fmt.Fprintln(&report, "called", name, status)
-			default:
-				fmt.Fprintln(&report, "uncalled", name, status)
-			}
+			answer := name + " " + status
+			fmt.Fprintln(&report, answer, strings.Join(slices.Sorted(maps.Keys(c.seen[answer])), " "))
 		}
 	}
 	return report.String()
