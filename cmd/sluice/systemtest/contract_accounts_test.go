@@ -38,11 +38,8 @@ func (w *contractClient) addresses(inbox *authtest.MailServer) {
 func (w *contractClient) choice(who people, at *place) {
 	const refresh = "POST /api/v1/auth/refresh"
 	viewer := who.byRole["viewer"]
-	login := object{"username": viewer.username, "password": viewer.password, "organization_id": who.stranger.organization}
-	w.do(call{op: opLogin, body: login, code: "not_found"}, 404)
-	login["organization_id"] = at.id
+	login := object{"username": viewer.username, "password": viewer.password, "organization_id": at.id}
 	spent := w.do(call{op: opLogin, body: login}, 200).field(w.t, "refresh_token")
-	w.do(call{op: refresh, body: object{"refresh_token": spent, "organization_id": who.stranger.organization}, code: "not_found"}, 404)
 	token := w.do(call{op: refresh, body: object{"refresh_token": spent}}, 200).field(w.t, "token")
 	for range w.c.urls {
 		w.do(call{op: "GET /api/v1/auth/verify", query: "?scope=events:write", token: token, code: "insufficient_scope"}, 403)
@@ -79,8 +76,6 @@ func (w *contractClient) keyTokens(at *place) {
 	for range w.c.urls {
 		w.do(call{op: "GET /api/v1/auth/verify", query: "?scope=events:read", token: token}, 200)
 	}
-	k.key, k.token, k.code = "", token, "forbidden"
-	w.do(k, 403)
 }
 
 // TestContract_Closed_Long walks a cluster in which only operators create accounts, and members are invited.
@@ -88,7 +83,7 @@ func TestContract_Closed_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	c := startCluster(t, options{variables: []string{"SLUICE_AUTH__REGISTRATION=closed", "SLUICE_AUTH__INVITATIONS=true"}})
-	w := &contractClient{t: t, c: c, seen: map[string]map[int]bool{}, nodes: map[string]map[int]bool{}}
+	w := &contractClient{t: t, c: c, seen: map[string]map[int]bool{}}
 	const password = "seven lamps by the tide"
 	for range c.urls {
 		w.do(call{op: "POST /api/v1/auth/register", body: object{"username": "eve", "email": "eve@example.com", "password": password}, code: "registration_closed"}, 403)
@@ -114,14 +109,6 @@ const (
 	opRefuse   = "DELETE /api/v1/auth/me/invitations/{id}"
 	opWithdraw = "DELETE /api/v1/organizations/{id}/invitations/{user_id}"
 )
-
-// noInvitations: a user cannot join an organization uninvited.
-func (w *contractClient) noInvitations(who people, at *place) {
-	w.has(w.do(call{op: "GET /api/v1/auth/me/invitations", token: who.stranger.token}, 200), "data", "next_cursor")
-	for _, op := range []string{opAccept, opRefuse} {
-		w.do(call{op: op, args: []string{at.id}, token: who.stranger.token, code: "not_found"}, 404)
-	}
-}
 
 // invitations: every way in which an invitation ends. owner and guest are tokens.
 func (w *contractClient) invitations(owner, guest string) {

@@ -39,7 +39,7 @@ func TestContract_Attacks_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	c := startCluster(t, options{variables: append([]string{"SLUICE_AUTH__SIGNING_ALGORITHM=EdDSA"}, wide...)})
-	w := &attackClient{contractClient: &contractClient{t: t, c: c, seen: map[string]map[int]bool{}, nodes: map[string]map[int]bool{}}, events: map[string]string{}}
+	w := &attackClient{contractClient: &contractClient{t: t, c: c, seen: map[string]map[int]bool{}}, events: map[string]string{}}
 	who := w.people()
 	at := w.place(who)
 

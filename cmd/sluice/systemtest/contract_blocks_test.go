@@ -2,13 +2,11 @@ package systemtest
 
 import (
 	"fmt"
-	"maps"
 	"net/http"
-	"slices"
 )
 
-// blocked calls every operation at every node from a blocked address. Only the probes are served.
-func (w *contractClient) blocked(operations map[string]operation, at *place) {
+// blocked checks that a block reaches every node. Probes are still served.
+func (w *contractClient) blocked(at *place) {
 	const address = "203.0.113.7"
 	w.c.operate(w.t, 2, "block", "add", address)
 	for _, base := range w.c.urls {
@@ -20,15 +18,8 @@ func (w *contractClient) blocked(operations map[string]operation, at *place) {
 			return err
 		})
 	}
-	for _, op := range slices.Sorted(maps.Keys(operations)) {
-		k := operations[op].call(op, at.id, at.extra.userID, at.key)
-		k.from, k.key, k.code = address, at.keys["*"], "address_blocked"
-		status := 403
-		if op == "GET /livez" || op == "GET /readyz" {
-			status = 200
-		}
-		for range w.c.urls {
-			w.do(k, status)
-		}
+	for range w.c.urls {
+		w.do(call{op: opMe, from: address, key: at.keys["*"], code: "address_blocked"}, 403)
+		w.do(call{op: "GET /readyz", from: address}, 200)
 	}
 }

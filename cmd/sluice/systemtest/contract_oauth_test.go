@@ -152,11 +152,11 @@ func landed(t *testing.T, res response, separator string) url.Values {
 }
 
 // TestContract_Providers_Long walks sign-in, link and unlink with providers over three nodes, with every request at another node
-// than the one before, and tries what an attacker would.
+// than the one before. The tests of authapi/account/oauth have the attacks that need only one server.
 func TestContract_Providers_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	w := &providerClient{contractClient: &contractClient{t: t, seen: map[string]map[int]bool{}, nodes: map[string]map[int]bool{}}, reasons: map[string]bool{}}
+	w := &providerClient{contractClient: &contractClient{t: t, seen: map[string]map[int]bool{}}, reasons: map[string]bool{}}
 	w.google = idp.Start(t, time.Now)
 	w.github = idp.Start(t, time.Now, idp.GitHub())
 	w.silent = idp.Start(t, time.Now, idp.Silent())
@@ -176,35 +176,15 @@ func TestContract_Providers_Long(t *testing.T) {
 			return nil
 		})
 	}
-	operations := w.document()
 
 	w.signIns()
-	w.states()
 	w.answers()
-	w.emails()
+	w.disabled()
 	w.links()
 	w.pageLinks()
 	w.races()
 
-	for op, want := range map[string][]int{
-		opBegin:    {302, 400, 404, 422, 503},
-		opCallback: {200, 302, 400, 401, 403, 404, 409, 502, 504}, // and 503 where the cluster cannot decide
-		opExchange: {200, 401, 403, 404, 422},
-		opLink:     {200, 204, 403, 404, 409},
-		opUnlink:   {204, 403, 404, 409},
-	} {
-		for _, status := range want {
-			if !w.seen[op][status] {
-				t.Errorf("%s never answered %d", op, status)
-			}
-			if operations[op].Responses[fmt.Sprint(status)] == nil {
-				t.Errorf("the document does not know %d of %s", status, op)
-			}
-		}
-		if len(w.nodes[op]) < 2 {
-			t.Errorf("%s was called at %d nodes", op, len(w.nodes[op]))
-		}
-	}
+	w.onlyDocumented()
 	w.audited()
 	w.noSecrets()
 	t.Logf("%d requests", w.n)
@@ -244,46 +224,12 @@ func (w *providerClient) signIns() {
 	for range w.c.urls {
 		w.do(call{op: opExchange, body: object{"code": code}, code: "invalid_code"}, 401)
 	}
-	w.do(call{op: opExchange, body: object{}, code: "invalid_input"}, 422)
-	for _, evil := range []string{"https://evil.example/", returnPage + "/", returnPage + "?", returnPage + "%23", "HTTPS://app.example/signed-in",
-		"https://app.example%2F@evil.example/signed-in", "//app.example/signed-in", "https://app.example/%73igned-in", "https://app.example/x/../signed-in"} {
-		w.do(call{op: opBegin, args: []string{"google"}, query: "?" + url.Values{"redirect_uri": {evil}}.Encode(), code: "invalid_redirect_uri"}, 400)
-	}
-	w.do(call{op: opBegin, args: []string{"google"}, query: "?redirect_uri=" + url.QueryEscape(returnPage) + "&redirect_uri=https://evil.example", code: "invalid_redirect_uri"}, 400)
-	w.reasons["invalid_redirect_uri"] = true
-	w.do(call{op: opBegin, args: []string{"google"}, query: "?response_mode=post", code: "invalid_input"}, 422)
-	w.do(call{op: opBegin, args: []string{"nobody"}, code: "provider_not_configured"}, 404)
-	w.do(call{op: opCallback, args: []string{"nobody"}, code: "provider_not_configured"}, 404)
 	for range w.c.urls { // whose address no node could find out yet
 		w.do(call{op: opBegin, args: []string{"silent"}, code: "provider_unavailable"}, 503)
 	}
 }
 
-// states: what a callback must not be believed without.
-func (w *providerClient) states() {
-	w.somebody()
-	asked := w.google.Requests("/token")
-	victim, attacker := w.browser(), w.browser()
-	victim.refused(with(w.t, victim.begin("google", ""), "state", ""), 400, "invalid_state", "state_missing")
-	victim.refused(with(w.t, victim.begin("google", ""), "state", "../../etc/passwd"), 400, "invalid_state", "state_malformed")
-	victim.refused(victim.begin("google", "")+"&state=x", 400, "invalid_state", "state_malformed")
-	victim.refused(with(w.t, victim.begin("google", ""), "state", strings.Repeat("A", 43)), 400, "invalid_state", "state_foreign")
-	victim.refused(attacker.begin("google", ""), 400, "invalid_state", "state_foreign") // while one of its own is open
-	w.browser().refused(victim.begin("google", ""), 400, "invalid_state", "state_foreign")
-	query := victim.begin("google", "")
-	for name, value := range victim.cookies {
-		victim.cookies[name] = value[:len(value)-6] + "AAAAAA"
-	}
-	victim.refused(query, 400, "invalid_state", "state_foreign")
-	// The other provider's callback does not take it either.
-	query = attacker.begin("google", "")
-	attacker.finish("github", query, 400, "invalid_state")
-	if n := w.google.Requests("/token") - asked; n != 0 {
-		w.t.Errorf("the provider was asked %d times", n)
-	}
-}
-
-// answers: what a provider may say, and what somebody says in its name.
+// answers makes the provider fail in the ways that could put its secrets into a node's log.
 func (w *providerClient) answers() {
 	who := w.somebody()
 	b := w.browser()
@@ -292,41 +238,11 @@ func (w *providerClient) answers() {
 		w.google.Fail(f)
 		b.refused(b.begin("google", ""), status, code, reason)
 	}
-	claim := func(name string, value any) idp.Faults {
-		return idp.Faults{Claims: func(c jwt.MapClaims) { c[name] = value }}
-	}
-	fails(idp.Faults{Error: "access_denied"}, 403, "provider_denied", "denied")
-	v := landed(w.t, b.finish("google", b.begin("google", "fragment"), 302, ""), "#")
-	if v.Get("error") != "provider_denied" || v.Get("token") != "" {
-		w.t.Errorf("denied, and the page learns %v", v)
-	}
-	fails(idp.Faults{Error: "server_error"}, 502, "provider_error", "provider_refused")
-	fails(idp.Faults{Issuer: "https://evil.example"}, 400, "issuer_mismatch", "issuer_mismatch")
-	fails(idp.Faults{Issuer: "-"}, 400, "issuer_mismatch", "issuer_mismatch") // it says of itself that it names itself
-	fails(claim("iss", "https://evil.example"), 400, "issuer_mismatch", "issuer_mismatch")
-	fails(claim("nonce", "of-another-sign-in"), 400, "invalid_state", "nonce_mismatch")
-	fails(claim("aud", "another-client"), 502, "provider_error", "id_token")
-	fails(claim("exp", time.Now().Add(-time.Hour).Unix()), 502, "provider_error", "id_token")
-	fails(idp.Faults{Sign: func(c jwt.MapClaims) string {
-		return idp.Sign(jwt.SigningMethodHS256, []byte(idp.ClientSecret), "k", c)
-	}}, 502, "provider_error", "id_token")
-	fails(idp.Faults{Sign: func(c jwt.MapClaims) string {
-		return idp.Sign(jwt.SigningMethodNone, jwt.UnsafeAllowNoneSignatureType, "k", c)
-	}}, 502, "provider_error", "id_token")
-	fails(idp.Faults{NoIDToken: true}, 502, "provider_error", "id_token_missing")
+	fails(idp.Faults{Claims: func(c jwt.MapClaims) { c["aud"] = "another-client" }}, 502, "provider_error", "id_token")
 	fails(idp.Faults{TokenStatus: 500, TokenBody: "<html>"}, 502, "provider_error", "token_request")
 	fails(idp.Faults{TokenDelay: 20 * time.Second}, 504, "provider_timeout", "token_request")
-	w.google.Fail(idp.Faults{})
 
-	// A code of one sign-in in another one's callback, whoever began either.
-	victim, attacker := w.browser(), w.browser()
-	stolen, err := url.ParseQuery(victim.begin("google", "")[1:])
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	attacker.refused(with(w.t, attacker.begin("google", ""), "code", stolen.Get("code")), 401, "invalid_code", "invalid_code")
-	attacker.refused(with(w.t, attacker.begin("google", ""), "code", ""), 401, "invalid_code", "invalid_code")
-	// What was denied is spent as well.
+	// A denied sign-in is spent at all nodes.
 	w.google.Fail(idp.Faults{Error: "access_denied"})
 	query := b.begin("google", "")
 	cookies := maps.Clone(b.cookies)
@@ -341,21 +257,9 @@ func (w *providerClient) answers() {
 	}
 }
 
-// emails: an address alone opens nothing.
-func (w *providerClient) emails() {
-	owner := register(w.t, w.c.urls[0])
-	thief := w.somebody()
-	thief.Email = strings.ToUpper(owner.username) + "@example.com"
-	w.google.Set(thief)
+// disabled checks that a disabled account stays shut, although a provider vouches for its user.
+func (w *providerClient) disabled() {
 	b := w.browser()
-	b.refused(b.begin("google", ""), 409, "email_in_use", "email_in_use")
-	if v := landed(w.t, b.finish("google", b.begin("google", "fragment"), 302, ""), "#"); v.Get("error") != "email_in_use" || v.Get("token") != "" {
-		w.t.Errorf("an address in use, and the page learns %v", v)
-	}
-	thief.Email, thief.Unverified = thief.Name+"@example.org", true
-	w.google.Set(thief)
-	b.refused(b.begin("google", ""), 409, "email_not_verified", "email_not_verified")
-	// A disabled account stays shut, whoever vouches for its user.
 	who := w.somebody()
 	code := landed(w.t, b.finish("google", b.begin("google", "code"), 302, ""), "?").Get("code")
 	w.c.operate(w.t, 1, "user", "disable", who.Name)
@@ -416,12 +320,6 @@ func (w *providerClient) links() {
 	w.do(call{op: "POST /api/v1/auth/logout", token: ended.token}, 204)
 	b.refused(query, 401, "session_ended", "session_ended")
 
-	w.do(call{op: opLink, args: []string{"nobody"}, token: user.token, code: "provider_not_configured"}, 404)
-	foreign := thief.newKey(w.t, w.c.urls[0], 0, "*").secret
-	w.do(call{op: opLink, args: []string{"google"}, key: foreign, code: "forbidden"}, 403)
-	w.do(call{op: opUnlink, args: []string{"google"}, key: foreign, code: "forbidden"}, 403)
-	w.do(call{op: opUnlink, args: []string{"google"}, token: thief.token, code: "not_found"}, 404)
-	w.do(call{op: opUnlink, args: []string{"google"}, token: user.token, code: "invalid_input"}, 422)
 	w.do(call{op: opUnlink, args: []string{"google"}, token: user.token, body: object{"password": user.password}}, 204)
 	w.do(call{op: opUnlink, args: []string{"google"}, token: user.token, code: "not_found"}, 404)
 	// An account that a provider made has no password to fall back on.

@@ -80,7 +80,7 @@ func TestContract_Refusals_Long(t *testing.T) {
 			{ name = "dead", path = "/dead", upstream = "http://%s", rules = [{ methods = ["*"], anonymous = true }] },
 			{ name = "hanging", path = "/hanging", upstream = "http://%s", timeout = "300ms", rules = [{ methods = ["*"], anonymous = true }] }]`, dead, hanging),
 	}})
-	w := &refusalClient{providerClient: &providerClient{contractClient: &contractClient{t: t, c: c, seen: map[string]map[int]bool{}, nodes: map[string]map[int]bool{}}, google: provider, github: provider},
+	w := &refusalClient{providerClient: &providerClient{contractClient: &contractClient{t: t, c: c, seen: map[string]map[int]bool{}}, google: provider, github: provider},
 		refused: map[string]map[int]map[int]bool{}}
 	w.operations = w.document()
 	w.user = register(t, c.urls[0])

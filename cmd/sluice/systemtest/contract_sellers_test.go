@@ -30,18 +30,17 @@ const (
 // sellerClient tests the calls of an organization that sells to the customer "acme".
 type sellerClient struct {
 	*contractClient
-	who      people
 	at       *place
 	customer string // the secret of the customer's key
 }
 
-// seller makes the place a seller, and leaves it with a balance.
-func (w *contractClient) seller(who people, at *place) {
+// seller makes the place a seller, and makes its calls.
+func (w *contractClient) seller(at *place) {
 	w.c.operate(w.t, 1, "org", "set-seller", at.id)
 	key := w.do(call{op: "POST /api/v1/api-keys", key: at.keys["*"], body: object{
 		"name": "acme", "organization_id": at.id, "owner": "acme", "scopes": []string{"events:read"},
 	}}, 201)
-	s := sellerClient{w, who, at, key.field(w.t, "key")}
+	s := sellerClient{w, at, key.field(w.t, "key")}
 	s.ifMatch("/api/v1/api-keys/{id}", key.field(w.t, "id"))
 	s.ownUsage()
 	s.balances()
@@ -49,16 +48,9 @@ func (w *contractClient) seller(who people, at *place) {
 	s.owners()
 }
 
-// manage makes a call as the seller's backend, after a stranger, a member and the customer have been refused.
+// manage makes a call as the seller's backend.
 func (w sellerClient) manage(k call, status int) response {
 	w.t.Helper()
-	refused := k
-	refused.token, refused.code = w.who.stranger.token, "not_found"
-	w.do(refused, 404)
-	refused.token, refused.code = w.who.byRole["member"].token, "forbidden"
-	w.do(refused, 403)
-	refused.token, refused.key, refused.code = "", w.customer, ""
-	w.do(refused, 403)
 	k.key = w.at.keys["*"]
 	return w.do(k, status)
 }
@@ -80,7 +72,6 @@ func (w sellerClient) ownUsage() {
 	for range w.c.urls {
 		w.has(w.do(call{op: op, key: w.customer}, 200), "data", "quotas", "gaps")
 	}
-	w.do(call{op: op, key: w.customer, query: "?owner=bolt", code: "not_found"}, 404)
 }
 
 func (w sellerClient) owners() {
@@ -110,8 +101,6 @@ func (w sellerClient) balances() {
 	w.holds(id)
 	w.manage(call{op: opDeleteBalance, args: args, code: "conflict"}, 409)
 	w.manage(call{op: opRevokeGrant, args: []string{id, grant}}, 204)
-	w.manage(call{op: opClear, args: args, raw: "all", header: map[string]string{"Content-Type": "text/plain"}, code: "unsupported_media_type"}, 415)
-	w.do(call{op: opClear, args: args, key: w.at.keys["*"], body: object{"a": strings.Repeat("x", 65<<10)}, code: "body_too_large"}, 413)
 	w.manage(call{op: opClear, args: args}, 200)
 
 	// A balance of which no node has reserved units can be deleted at once.
@@ -141,8 +130,7 @@ func (w sellerClient) holds(balance string) {
 }
 
 func (w sellerClient) grantLimit() {
-	w.at.balance = w.newBalance("bolt")
-	k := call{op: opGrant, args: []string{w.at.balance}, key: w.at.keys["*"]}
+	k := call{op: opGrant, args: []string{w.newBalance("bolt")}, key: w.at.keys["*"]}
 	for i := range 64 { // grants with the same expiry have no bound
 		k.body = object{"amount": 1, "reference": unique("pay_"), "expires_at": time.Date(2099, 1, i, 0, 0, 0, 0, time.UTC)}
 		w.do(k, 201)

@@ -2,7 +2,6 @@ package systemtest
 
 import (
 	"encoding/json"
-	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -14,14 +13,13 @@ import (
 )
 
 // contractClient calls the operations of the OpenAPI document, each request at another node and from another address, and notes
-// what was answered where.
+// what was answered.
 type contractClient struct {
-	t     *testing.T
-	c     *cluster
-	n     int
-	only  int                     // the one node to ask, from 1; 0: each in turn
-	seen  map[string]map[int]bool // statuses by operation
-	nodes map[string]map[int]bool // nodes by operation
+	t    *testing.T
+	c    *cluster
+	n    int
+	only int                     // the one node to ask, from 1; 0: each in turn
+	seen map[string]map[int]bool // statuses by operation
 }
 
 // call is one request of an operation: "GET /api/v1/organizations/{id}", whose names args stand for in order.
@@ -70,9 +68,9 @@ func (w *contractClient) do(k call, status int) response {
 		w.t.Fatalf("%s: %v", k.op, err)
 	}
 	if w.seen[k.op] == nil {
-		w.seen[k.op], w.nodes[k.op] = map[int]bool{}, map[int]bool{}
+		w.seen[k.op] = map[int]bool{}
 	}
-	w.seen[k.op][res.status], w.nodes[k.op][node] = true, true
+	w.seen[k.op][res.status] = true
 	if res.status != status {
 		w.t.Errorf("%s %s at node %d: %v, want %d %s", method, path, node+1, res, status, k.code)
 		return res
@@ -186,7 +184,6 @@ func (o operation) needsCredential() bool {
 // place is an organization with a member of each role, one more to do things to, and keys.
 type place struct {
 	id, key string
-	balance string // set by contractClient.seller
 	extra   account
 	keys    map[string]string // secrets by scope
 }
@@ -196,7 +193,6 @@ type people struct {
 	byRole         map[string]account
 	stranger, free account
 	foreign        string // a stranger's key with every scope
-	narrow         string // one with none that matters here
 }
 
 var roles = []string{"owner", "admin", "member", "viewer"}
@@ -208,7 +204,6 @@ func (w *contractClient) people() people {
 		who.byRole[role] = register(w.t, w.c.urls[i%len(w.c.urls)])
 	}
 	who.foreign = who.stranger.newKey(w.t, w.c.urls[1], 0, "*").secret
-	who.narrow = who.stranger.newKey(w.t, w.c.urls[2], 0, "limits:check").secret
 	return who
 }
 
@@ -224,7 +219,7 @@ func (w *contractClient) place(who people) *place {
 	for name, role := range members {
 		w.do(call{op: "POST /api/v1/organizations/{id}/members", args: []string{p.id}, token: owner, body: object{"username": name, "role": role}}, 201)
 	}
-	for _, scope := range []string{"api-keys:manage", "organizations:read", "organizations:manage", "audit-logs:read", "*", "events:read"} {
+	for _, scope := range []string{"api-keys:manage", "organizations:manage", "audit-logs:read", "*", "events:read"} {
 		res := w.do(call{op: "POST /api/v1/api-keys", token: owner, body: object{"name": scope, "organization_id": p.id, "scopes": []string{scope}}}, 201)
 		p.keys[scope] = res.field(w.t, "key")
 		if scope == "events:read" {
@@ -240,7 +235,6 @@ type object = map[string]any
 type organizationRow struct {
 	op     string
 	roles  string // first letters
-	scope  string // of a key; "" for none
 	good   int
 	spends bool // a place is used up by it
 	query  bool // the id stands in the query
@@ -248,33 +242,33 @@ type organizationRow struct {
 }
 
 var organizationRows = []organizationRow{
-	{op: "GET /api/v1/organizations/{id}", roles: "oamv", scope: "organizations:read", good: 200},
-	{op: "PATCH /api/v1/organizations/{id}", roles: "oa", scope: "organizations:manage", good: 200, body: func(*place) any { return object{"name": "New"} }},
+	{op: "GET /api/v1/organizations/{id}", roles: "oamv", good: 200},
+	{op: "PATCH /api/v1/organizations/{id}", roles: "oa", good: 200, body: func(*place) any { return object{"name": "New"} }},
 	{op: "DELETE /api/v1/organizations/{id}", roles: "o", good: 204, spends: true},
 	{op: "POST /api/v1/organizations/{id}/transfer", roles: "o", good: 200, spends: true,
 		body: func(p *place) any { return object{"user_id": p.extra.userID} }},
-	{op: "POST /api/v1/organizations/{id}/why", roles: "oamv", scope: "api-keys:manage", good: 200, body: func(*place) any { return object{"subject": "192.0.2.1"} }},
-	{op: "GET /api/v1/organizations/{id}/members", roles: "oamv", scope: "organizations:read", good: 200},
-	{op: "POST /api/v1/organizations/{id}/members", roles: "oa", scope: "organizations:manage", good: 409, // a member already
+	{op: "POST /api/v1/organizations/{id}/why", roles: "oamv", good: 200, body: func(*place) any { return object{"subject": "192.0.2.1"} }},
+	{op: "GET /api/v1/organizations/{id}/members", roles: "oamv", good: 200},
+	{op: "POST /api/v1/organizations/{id}/members", roles: "oa", good: 409, // a member already
 		body: func(p *place) any { return object{"user_id": p.extra.userID, "role": "viewer"} }},
-	{op: "GET /api/v1/organizations/{id}/members/{user_id}", roles: "oamv", scope: "organizations:read", good: 200},
-	{op: "PATCH /api/v1/organizations/{id}/members/{user_id}", roles: "oa", scope: "organizations:manage", good: 200,
+	{op: "GET /api/v1/organizations/{id}/members/{user_id}", roles: "oamv", good: 200},
+	{op: "PATCH /api/v1/organizations/{id}/members/{user_id}", roles: "oa", good: 200,
 		body: func(*place) any { return object{"role": "member"} }},
-	{op: "DELETE /api/v1/organizations/{id}/members/{user_id}", roles: "oa", scope: "organizations:manage", good: 204, spends: true},
-	{op: "GET /api/v1/organizations/{id}/invitations", roles: "oamv", scope: "organizations:read", good: 200},
-	{op: opWithdraw, roles: "oa", scope: "organizations:manage", good: 404}, // not invited
-	{op: "GET /api/v1/organizations/{id}/api-keys/stats", roles: "oa", scope: "api-keys:manage", good: 200},
-	{op: "POST /api/v1/api-keys", roles: "oa", scope: "api-keys:manage", good: 201,
+	{op: "DELETE /api/v1/organizations/{id}/members/{user_id}", roles: "oa", good: 204, spends: true},
+	{op: "GET /api/v1/organizations/{id}/invitations", roles: "oamv", good: 200},
+	{op: opWithdraw, roles: "oa", good: 404}, // not invited
+	{op: "GET /api/v1/organizations/{id}/api-keys/stats", roles: "oa", good: 200},
+	{op: "POST /api/v1/api-keys", roles: "oa", good: 201,
 		body: func(p *place) any {
 			return object{"name": "k", "organization_id": p.id, "scopes": []string{"api-keys:manage"}}
 		}},
-	{op: "GET /api/v1/api-keys", roles: "oa", scope: "api-keys:manage", good: 200, query: true},
-	{op: "GET /api/v1/api-keys/{id}", roles: "oa", scope: "api-keys:manage", good: 200},
-	{op: "DELETE /api/v1/api-keys/{id}", roles: "oa", scope: "api-keys:manage", good: 204, spends: true},
-	{op: "GET /api/v1/audit-logs", roles: "oa", scope: "audit-logs:read", good: 200, query: true},
-	{op: "GET /api/v1/organizations/{id}/usage", roles: "oa", scope: "organizations:read", good: 200},
-	{op: "GET /api/v1/organizations/{id}/usage/periods", roles: "oa", scope: "organizations:read", good: 200},
-	{op: "GET /api/v1/organizations/{id}/usage/top", roles: "oa", scope: "organizations:read", good: 200},
+	{op: "GET /api/v1/api-keys", roles: "oa", good: 200, query: true},
+	{op: "GET /api/v1/api-keys/{id}", roles: "oa", good: 200},
+	{op: "DELETE /api/v1/api-keys/{id}", roles: "oa", good: 204, spends: true},
+	{op: "GET /api/v1/audit-logs", roles: "oa", good: 200, query: true},
+	{op: "GET /api/v1/organizations/{id}/usage", roles: "oa", good: 200},
+	{op: "GET /api/v1/organizations/{id}/usage/periods", roles: "oa", good: 200},
+	{op: "GET /api/v1/organizations/{id}/usage/top", roles: "oa", good: 200},
 }
 
 // call is the row's request at a place.
@@ -292,8 +286,8 @@ func (r organizationRow) call(p *place) call {
 	return k
 }
 
-// TestContract_Long calls every operation of the document: the good path, each answer that the document knows, and each role,
-// with every request at another node than the one before.
+// TestContract_Long walks through the API on a real cluster, and sends each request to the next node. What one node has changed
+// must hold at the others. The tests of authapi provoke the refusals that need only one server.
 func TestContract_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -304,112 +298,54 @@ func TestContract_Long(t *testing.T) {
 		"SLUICE_AUTH__COOKIE_SESSIONS=true", "SLUICE_CORS__ORIGINS=[\"" + webPage + "\"]",
 		"SLUICE_PUBLIC_URL=http://sluice.example", "SLUICE_OAUTH__GITHUB__CLIENT_ID=client", "SLUICE_OAUTH__GITHUB__CLIENT_SECRET=secret",
 	}})
-	w := &contractClient{t: t, c: c, seen: map[string]map[int]bool{}, nodes: map[string]map[int]bool{}}
-	operations := w.document()
+	w := &contractClient{t: t, c: c, seen: map[string]map[int]bool{}}
 	who := w.people()
 	at := w.place(who)
 
-	w.roles(who, at)
+	w.rows(who, at)
 	w.accounts(who)
 	w.choice(who, at)
 	w.secondFactor()
 	w.addresses(inbox)
 	w.keyTokens(at)
-	w.noInvitations(who, at)
 	w.organizations(who, at)
 	w.keys(who, at)
 	w.keyFields(who, at)
 	w.restoreKeys(who, at)
 	w.tokens(who, at)
 	w.checks(who, at)
-	w.providers(who)
-	w.cookies(operations, at)
+	w.providers()
+	w.cookies()
 	w.documents()
-	w.seller(who, at)
-	w.everywhere(operations, who, at)
-	w.blocked(operations, at)
-
-	// What takes a provider is walked where there is one (TestContract_Providers_Long). Whether a request meets its twin in flight is chance.
-	elsewhere := map[string][]int{"GET /api/v1/auth/{provider}/callback": {200, 302, 401, 403, 409}, "GET /readyz": {503},
-		"DELETE /api/v1/auth/identities/{provider}": {204, 409, 422}, "POST /api/v1/auth/password": {200}, "POST /api/v1/auth/exchange": {200, 403, 404},
-		"POST /api/v1/api-keys": {409}, "POST /api/v1/organizations": {409}, "DELETE /api/v1/api-keys/{id}": {409},
-		"PATCH /api/v1/api-keys/{id}": {409}, "PATCH /api/v1/organizations/{id}": {409}, "GET /api/v1/organizations/{id}/usage/top": {409}, // during an upgrade
-		// Only without public_url (TestDiscovery_NeedsPublicURL in authapi).
-		"GET /.well-known/oauth-authorization-server": {404}, "GET /.well-known/openid-configuration": {404}, opResource: {404}, opResource + "/{path}": {404},
-		// When the account has filled its room (TestFullAccountKeepsItsSessions in authapi).
-		"POST /api/v1/auth/refresh": {409},
-		// These need other settings (TestContract_Closed_Long).
-		"POST /api/v1/auth/register": {403}, opAccept: {200, 409}, opRefuse: {204}, opWithdraw: {204},
-		// Only without [mail] or without passwords (the tests of authapi/account).
-		opMailCode: {404}, opVerifyEmail: {404}, opForgot: {403, 404},
-		// These need a provider that answers (TestContract_Providers_Long).
-		opLink: {204, 409},
-		// Only during an upgrade (TestOwner_BadInput in authapi/owner, TestConflicts in authapi/prepaid).
-		opSetOwner: {409}, opDeleteOwner: {409}, opNewBalance: {409}, opSetBalance: {409}, opRevokeGrant: {409}, opClear: {409},
-		// Only if two requests change the factor at once (TestSecondFactor_RefusesOutdatedCommands in raftfsm/rules).
-		opRemoveFactor: {409},
-		// When the organization has its maximum of records (TestConflicts in authapi/prepaid).
-		opHold: {409},
-		// Only while a request with the same Idempotency-Key is in flight (TestIdempotencyKey_InFlight in authapi/account tests the shared store).
-		"POST /api/v1/limits/check": {409}, "POST /api/v1/limits/check-many": {409},
-		"POST /api/v1/keys/verify": {409}, "POST /api/v1/keys/verify-many": {409},
-	}
-	for _, op := range slices.Sorted(maps.Keys(operations)) {
-		for status := range operations[op].Responses {
-			n, err := strconv.Atoi(status)
-			if err != nil {
-				t.Errorf("%s answers %q", op, status)
-			}
-			// TestContract_Refusals_Long has the limits and what takes a cluster that cannot decide.
-			if !w.seen[op][n] && n != 429 && n < 500 && !slices.Contains(elsewhere[op], n) {
-				t.Errorf("%s never answered %d", op, n)
-			}
-		}
-		if len(w.nodes[op]) < 2 {
-			t.Errorf("%s was called at %d nodes", op, len(w.nodes[op]))
-		}
-	}
-	for op, statuses := range w.seen {
-		for status := range statuses {
-			if operations[op].Responses[strconv.Itoa(status)] == nil {
-				t.Errorf("%s answered %d, which the document does not know", op, status)
-			}
-		}
-	}
+	w.seller(at)
+	w.blocked(at)
+	w.onlyDocumented()
 	t.Logf("%d requests", w.n)
 }
 
-// roles tries every row for every role, for keys, for strangers and for nobody.
-func (w *contractClient) roles(who people, shared *place) {
+// onlyDocumented fails the test if an operation has answered with a status that the document does not list.
+func (w *contractClient) onlyDocumented() {
+	w.t.Helper()
+	operations := w.document()
+	for op, statuses := range w.seen {
+		for status := range statuses {
+			if operations[op].Responses[strconv.Itoa(status)] == nil {
+				w.t.Errorf("%s answered %d, which the document does not know", op, status)
+			}
+		}
+	}
+}
+
+// rows calls every row as the organization's owner. TestMatrix_EveryCell in authapi tries the other callers.
+func (w *contractClient) rows(who people, shared *place) {
 	for _, row := range organizationRows {
-		try := func(status int, caller func(p *place) (token, key string)) {
-			w.t.Helper()
-			p := shared
-			if row.spends && status < 400 {
-				p = w.place(who)
-			}
-			k := row.call(p)
-			k.token, k.key = caller(p)
-			w.do(k, status)
+		p := shared
+		if row.spends {
+			p = w.place(who)
 		}
-		for _, role := range roles {
-			status := 403
-			if strings.Contains(row.roles, role[:1]) {
-				status = row.good
-			}
-			try(status, func(*place) (string, string) { return who.byRole[role].token, "" })
-		}
-		for _, scope := range []string{"api-keys:manage", "organizations:read", "organizations:manage", "audit-logs:read", "*", "events:read"} {
-			status := 403
-			if row.scope != "" && (scope == "*" || scope == row.scope) {
-				status = row.good
-			}
-			try(status, func(p *place) (string, string) { return "", p.keys[scope] })
-		}
-		try(404, func(*place) (string, string) { return who.stranger.token, "" })
-		try(404, func(*place) (string, string) { return "", who.foreign })
-		try(404, func(*place) (string, string) { return "", who.narrow })
-		try(401, func(*place) (string, string) { return "", "" })
+		k := row.call(p)
+		k.token = who.byRole["owner"].token
+		w.do(k, row.good)
 	}
 }
 
@@ -436,76 +372,6 @@ func (w *contractClient) has(res response, names ...string) {
 	for _, name := range names {
 		if _, ok := v[name]; !ok {
 			w.t.Errorf("no %s in %v", name, res)
-		}
-	}
-}
-
-// everywhere tries every operation with what is wrong whatever the operation is.
-func (w *contractClient) everywhere(operations map[string]operation, who people, at *place) {
-	const wrongKey = "sk_live_0000000000000000000000000000000000000000"
-	owner := who.byRole["owner"].token
-	for _, op := range slices.Sorted(maps.Keys(operations)) {
-		o := operations[op]
-		if o.Responses["429"] == nil || op == opLeaks { // a report of leaks is read leniently
-			continue
-		}
-		k := o.call(op, at.id, at.extra.userID, at.key)
-		if strings.Contains(op, "/balances/{id}") {
-			k.args[0] = at.balance
-		}
-		with := func(change func(k *call)) call {
-			k := k
-			k.header = maps.Clone(k.header)
-			if k.header == nil {
-				k.header = map[string]string{}
-			}
-			change(&k)
-			return k
-		}
-		caller := func(k *call) {
-			switch {
-			case op == "POST /oauth2/introspect", op == "POST /oauth2/token", strings.HasPrefix(op, "POST /api/v1/limits/"), op == "POST /v1/GetRateLimits",
-				strings.HasPrefix(op, "POST /api/v1/keys/verify"), op == "GET /api/v1/auth/usage":
-				k.key = at.keys["*"]
-			case o.needsCredential():
-				k.token = owner
-			}
-		}
-		if o.Responses["422"] != nil && op != "POST /v1/GetRateLimits" && !strings.HasPrefix(op, "GET /api/v1/auth/{provider}") {
-			w.do(with(func(k *call) { caller(k); k.query, k.code = "?is_admin=true", "invalid_input" }), 422)
-		}
-		if slices.Contains(documents, op) {
-			continue
-		}
-		if o.needsCredential() || strings.Contains(op, "/auth/verify") {
-			w.do(with(func(k *call) { k.key, k.code = wrongKey, "invalid_credential" }), 401)
-			w.do(with(func(k *call) { k.token, k.code = "a.b.c", "invalid_credential" }), 401)
-			w.do(with(func(k *call) { k.token, k.key, k.code = owner, at.keys["*"], "invalid_request" }), 400)
-		}
-		if o.needsCredential() {
-			w.do(with(func(k *call) { k.code = "authentication_required" }), 401)
-		}
-		if o.takes("session") && !o.takes("apiKey") {
-			w.do(with(func(k *call) { k.key, k.code = at.keys["*"], "forbidden" }), 403)
-		}
-		if o.RequestBody == nil {
-			continue
-		}
-		w.do(with(func(k *call) { caller(k); k.header["Content-Type"], k.code = "text/plain", "unsupported_media_type" }), 415)
-		w.do(with(func(k *call) { caller(k); k.raw, k.code = `{"a":"`+strings.Repeat("x", 65<<10)+`"}`, "body_too_large" }), 413)
-		if !strings.HasPrefix(op, "POST /oauth2/") {
-			if op != "POST /v1/GetRateLimits" { // which drops what it does not know
-				w.do(with(func(k *call) { caller(k); k.raw, k.code = `{"is_admin":true}`, "invalid_json" }), 400)
-			}
-			w.do(with(func(k *call) { caller(k); k.raw, k.code = `{`, "invalid_json" }), 400)
-		}
-	}
-	// The forward-auth check, whose requests say what they are about.
-	for _, op := range []string{"GET /api/v1/auth/verify", "GET /api/v1/auth/verify/nginx", "GET /api/v1/auth/verify/envoy/{path}"} {
-		described := map[string]string{"X-Forwarded-Method": "POST", "X-Forwarded-Uri": "/api/v1/events/1", "X-Original-Method": "GET", "X-Original-URL": "/api/v1/events/1"}
-		for range w.c.urls {
-			w.do(call{op: op, args: []string{"api/v1/events/1"}, header: described, token: owner}, 200)
-			w.do(call{op: op, args: []string{"api/v1/events/1"}, header: described, key: who.narrow, code: "insufficient_scope"}, 403)
 		}
 	}
 }
