@@ -20,6 +20,8 @@ var layers = []area{
 		testsUse: "docs/docstest limiter/calendar limiter/longtest limiter/quota raftfsm raftfsm/fsmtest raftfsm/logstore raftfsm/state",
 		rows: []string{
 			". internal/clitest systemtest systemtest/netfault",
+			"systemtest/applications systemtest/contract systemtest/manual systemtest/proxies systemtest/selling systemtest/upgrade",
+			"systemtest/internal/harness",
 			"internal/cli sluicetest systemtest/checker",
 			"internal/clustercli",
 			"internal/nodecli internal/probecli internal/requestcli",
@@ -234,6 +236,31 @@ func TestLayers_ImportsPointDown(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// TestLayers_HarnessLinksNoNode keeps the system tests quick to link: each of their folders imports the harness.
+func TestLayers_HarnessLinksNoNode(t *testing.T) {
+	t.Parallel()
+	packages, seen := modulePackages(t), map[string]bool{}
+	var visit func(dir string)
+	visit = func(dir string) {
+		for _, file := range packages[dir] {
+			for _, spec := range file.syntax.Imports {
+				switch imported, own := strings.CutPrefix(strings.Trim(spec.Path.Value, `"`), "sluice/"); {
+				case !own || file.test || seen[imported]:
+				case imported == "node":
+					t.Errorf("the harness of the system tests imports node through %s: keep that code in the folder that needs it", file.name)
+				default:
+					seen[imported] = true
+					visit(imported)
+				}
+			}
+		}
+	}
+	visit("cmd/sluice/systemtest/internal/harness")
+	if len(seen) == 0 {
+		t.Error("found no imports of the harness")
 	}
 }
 

@@ -14,12 +14,13 @@ import (
 	"time"
 
 	"sluice/authapi/requestlog"
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
 // spent is a row of usage with its units.
 type spent struct {
-	used
+	harness.Used
 	Units int64
 }
 
@@ -56,14 +57,14 @@ func readAccessLog(dir string) (records []requestlog.Record, err error) {
 }
 
 // rotate runs logrotate with the shipped rule. A script stands in for systemctl, and reloads the cluster's nodes.
-func rotate(t *testing.T, c *cluster, logs string) {
+func rotate(t *testing.T, c *harness.Cluster, logs string) {
 	t.Helper()
 	dir := t.TempDir()
 	rule := strings.NewReplacer("/var/log/sluice", logs, "su sluice sluice", "").Replace(readDeploy(t, "systemd/sluice.logrotate"))
-	reload := fmt.Sprintf("#!/bin/sh\n[ \"$*\" != 'reload sluice' ] || kill -HUP $(cat %s/node?.pid)\n", c.dir)
+	reload := fmt.Sprintf("#!/bin/sh\n[ \"$*\" != 'reload sluice' ] || kill -HUP $(cat %s/node?.pid)\n", c.Dir)
 	os.WriteFile(filepath.Join(dir, "rule"), []byte(rule), 0o600)
 	os.WriteFile(filepath.Join(dir, "systemctl"), []byte(reload), 0o700)
-	cmd := exec.CommandContext(t.Context(), needProgram(t, "logrotate"), "--force", "--state", filepath.Join(dir, "state"), filepath.Join(dir, "rule"))
+	cmd := exec.CommandContext(t.Context(), harness.NeedProgram(t, "logrotate"), "--force", "--state", filepath.Join(dir, "state"), filepath.Join(dir, "rule"))
 	cmd.Env = append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"))
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("logrotate: %v: %s", err, out)
@@ -76,22 +77,22 @@ func TestAccessLog_AgreesWithTheUsageReport_Long(t *testing.T) {
 	t.Parallel()
 	const requests, clients = 10_000, 8
 	logs := t.TempDir()
-	c := startCluster(t, options{variables: append([]string{
+	c := harness.StartCluster(t, harness.Options{Variables: append([]string{
 		"SLUICE_ACCESS_LOG__PATH=" + filepath.Join(logs, "access.log"),
 		`SLUICE_LIMITS__POLICIES=[{name = "metered", by = ["key"], limit = 1000000, window = "month"}]`,
-	}, wide...)})
-	a, seller := register(t, c.urls[0]), register(t, c.urls[0])
-	keys := []apiKey{a.newKey(t, c.urls[0], 100_000, "events:read"), a.newKey(t, c.urls[0], 100, "events:read"), seller.newKey(t, c.urls[0], 100_000, "events:read")}
-	service := seller.newKey(t, c.urls[0], 100_000, "tokens:introspect")
-	kinds := []func(key string) request{
-		func(key string) request { return request{path: "/api/v1/events", key: key} },
-		func(key string) request { return request{path: "/api/v1/triggers", key: key} }, // the key lacks this scope
-		func(key string) request { return request{path: "/api/v1/auth/me", key: key} },
-		func(key string) request {
-			return request{path: "/api/v1/auth/verify", key: key, header: map[string]string{"X-Forwarded-Method": "GET", "X-Forwarded-Uri": "/api/v1/events"}}
+	}, harness.Wide...)})
+	a, seller := harness.Register(t, c.URLs[0]), harness.Register(t, c.URLs[0])
+	keys := []harness.APIKey{a.NewKey(t, c.URLs[0], 100_000, "events:read"), a.NewKey(t, c.URLs[0], 100, "events:read"), seller.NewKey(t, c.URLs[0], 100_000, "events:read")}
+	service := seller.NewKey(t, c.URLs[0], 100_000, "tokens:introspect")
+	kinds := []func(key string) harness.Request{
+		func(key string) harness.Request { return harness.Request{Path: "/api/v1/events", Key: key} },
+		func(key string) harness.Request { return harness.Request{Path: "/api/v1/triggers", Key: key} }, // the key lacks this scope
+		func(key string) harness.Request { return harness.Request{Path: "/api/v1/auth/me", Key: key} },
+		func(key string) harness.Request {
+			return harness.Request{Path: "/api/v1/auth/verify", Key: key, Header: map[string]string{"X-Forwarded-Method": "GET", "X-Forwarded-Uri": "/api/v1/events"}}
 		},
-		func(string) request {
-			return request{method: "POST", path: "/api/v1/keys/verify", key: service.secret, body: map[string]any{"credential": keys[2].secret, "cost": 3}}
+		func(string) harness.Request {
+			return harness.Request{Method: "POST", Path: "/api/v1/keys/verify", Key: service.Secret, Body: map[string]any{"credential": keys[2].Secret, "cost": 3}}
 		},
 	}
 	var mu sync.Mutex
@@ -103,13 +104,13 @@ func TestAccessLog_AgreesWithTheUsageReport_Long(t *testing.T) {
 				if i == requests/2 {
 					rotate(t, c, logs)
 				}
-				res, err := send(c.urls[i/30%3], kinds[i%len(kinds)](keys[i%len(keys)].secret))
+				res, err := harness.Send(c.URLs[i/30%3], kinds[i%len(kinds)](keys[i%len(keys)].Secret))
 				if err != nil {
 					t.Errorf("request %d: %v", i, err)
 					return
 				}
 				mu.Lock()
-				sent[res.header.Get("X-Request-Id")] = true
+				sent[res.Header.Get("X-Request-Id")] = true
 				mu.Unlock()
 			}
 		})
@@ -118,7 +119,7 @@ func TestAccessLog_AgreesWithTheUsageReport_Long(t *testing.T) {
 	ended := time.Now()
 
 	logged := map[string]spent{}
-	eventually(t, usagePatience, "each request has one line", func() error {
+	harness.Eventually(t, harness.UsagePatience, "each request has one line", func() error {
 		records, err := readAccessLog(logs)
 		records = slices.DeleteFunc(records, func(r requestlog.Record) bool { return !sent[r.RequestID] })
 		if err != nil || len(records) != requests || len(sent) != requests {
@@ -138,9 +139,9 @@ func TestAccessLog_AgreesWithTheUsageReport_Long(t *testing.T) {
 	}
 
 	operators := map[string]string{"Sluice-Operator": "1"}
-	var counts map[string]used
-	eventually(t, usagePatience, "the report is complete", func() (err error) {
-		counts, err = usageByKey(c.adminURL(t, 1), request{path: "/v1/usage?by=key", header: operators}, ended)
+	var counts map[string]harness.Used
+	harness.Eventually(t, harness.UsagePatience, "the report is complete", func() (err error) {
+		counts, err = harness.UsageByKey(c.AdminURL(t, 1), harness.Request{Path: "/v1/usage?by=key", Header: operators}, ended)
 		return err
 	})
 	var metered struct {
@@ -149,8 +150,8 @@ func TestAccessLog_AgreesWithTheUsageReport_Long(t *testing.T) {
 			Units int64
 		}
 	}
-	res, err := send(c.adminURL(t, 1), request{path: "/v1/usage?by=key&policy=metered", header: operators})
-	if err != nil || json.Unmarshal(res.body, &metered) != nil || len(metered.Data) < len(keys) {
+	res, err := harness.Send(c.AdminURL(t, 1), harness.Request{Path: "/v1/usage?by=key&policy=metered", Header: operators})
+	if err != nil || json.Unmarshal(res.Body, &metered) != nil || len(metered.Data) < len(keys) {
 		t.Fatalf("the report of units is %v: %v", res, err)
 	}
 	units := map[string]int64{}
@@ -158,8 +159,8 @@ func TestAccessLog_AgreesWithTheUsageReport_Long(t *testing.T) {
 		units[row.Key] = row.Units
 	}
 	for _, key := range keys {
-		if got, want := logged[key.id], (spent{counts[key.id], units[key.id]}); got != want {
-			t.Errorf("the log has %+v for %s, and the report %+v", got, key.id, want)
+		if got, want := logged[key.ID], (spent{counts[key.ID], units[key.ID]}); got != want {
+			t.Errorf("the log has %+v for %s, and the report %+v", got, key.ID, want)
 		}
 	}
 	t.Logf("the log has %+v", logged)
@@ -168,28 +169,28 @@ func TestAccessLog_AgreesWithTheUsageReport_Long(t *testing.T) {
 func TestAccessLog_Fail2banFindsTheRefused_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	fail2ban, dir := needProgram(t, "fail2ban-regex"), t.TempDir()
+	fail2ban, dir := harness.NeedProgram(t, "fail2ban-regex"), t.TempDir()
 	log, filter := filepath.Join(dir, "access.log"), filepath.Join(dir, "sluice.conf")
-	os.WriteFile(filter, []byte(readPage(t, "docs/operate/requests.md").blocks("ini")[0].text), 0o600)
-	c := startCluster(t, options{nodes: 1, variables: []string{"SLUICE_ACCESS_LOG__PATH=" + log}})
-	url, a := c.urls[0], register(t, c.urls[0])
-	key := a.newKey(t, url, 100, "events:read", "tokens:introspect").secret
+	os.WriteFile(filter, []byte(harness.ReadPage(t, "docs/operate/requests.md").Blocks("ini")[0].Text), 0o600)
+	c := harness.StartCluster(t, harness.Options{Nodes: 1, Variables: []string{"SLUICE_ACCESS_LOG__PATH=" + log}})
+	url, a := c.URLs[0], harness.Register(t, c.URLs[0])
+	key := a.NewKey(t, url, 100, "events:read", "tokens:introspect").Secret
 	forged := `","status":401,"code":"x"}\n{"time":"2026-01-01T00:00:00.000Z","request_id":"a","node":"n","client":"192.0.2.99","status":401,"code":"x"`
 	described := func(path string) map[string]string {
 		return map[string]string{"X-Forwarded-Method": "GET", "X-Forwarded-Uri": path}
 	}
 	const verify = "/api/v1/auth/verify"
-	must(t, url, request{path: verify, key: "wrong", address: "192.0.2.1"}, http.StatusUnauthorized)
-	must(t, url, request{path: "/api/v1/triggers", key: key, address: "2001:db8::2"}, http.StatusForbidden)
-	must(t, url, request{path: verify, key: key, address: "192.0.2.3", header: described("/nowhere" + forged)}, http.StatusForbidden)
+	harness.Must(t, url, harness.Request{Path: verify, Key: "wrong", Address: "192.0.2.1"}, http.StatusUnauthorized)
+	harness.Must(t, url, harness.Request{Path: "/api/v1/triggers", Key: key, Address: "2001:db8::2"}, http.StatusForbidden)
+	harness.Must(t, url, harness.Request{Path: verify, Key: key, Address: "192.0.2.3", Header: described("/nowhere" + forged)}, http.StatusForbidden)
 	for range 11 { // one more than the anonymous limit
-		send(url, request{path: verify, address: "192.0.2.4"})
+		harness.Send(url, harness.Request{Path: verify, Address: "192.0.2.4"})
 	}
-	must(t, url, request{path: "/api/v1/keys/verifyX", key: "wrong", address: "192.0.2.8"}, http.StatusUnauthorized)
-	must(t, url, request{path: "/api/v1/events", key: key, address: "192.0.2.5"}, http.StatusOK)
-	must(t, url, request{path: verify, key: key, address: "192.0.2.6", header: described("/api/v1/events/" + strings.ReplaceAll(forged, `\n`, ""))}, http.StatusOK)
-	must(t, url, request{method: "POST", path: "/api/v1/keys/verify", key: key, address: "192.0.2.7", body: map[string]any{"credential": "wrong"}}, http.StatusOK)
-	c.stop()
+	harness.Must(t, url, harness.Request{Path: "/api/v1/keys/verifyX", Key: "wrong", Address: "192.0.2.8"}, http.StatusUnauthorized)
+	harness.Must(t, url, harness.Request{Path: "/api/v1/events", Key: key, Address: "192.0.2.5"}, http.StatusOK)
+	harness.Must(t, url, harness.Request{Path: verify, Key: key, Address: "192.0.2.6", Header: described("/api/v1/events/" + strings.ReplaceAll(forged, `\n`, ""))}, http.StatusOK)
+	harness.Must(t, url, harness.Request{Method: "POST", Path: "/api/v1/keys/verify", Key: key, Address: "192.0.2.7", Body: map[string]any{"credential": "wrong"}}, http.StatusOK)
+	c.Stop()
 
 	out, err := exec.CommandContext(t.Context(), fail2ban, "--out", "ip", log, filter).CombinedOutput()
 	if got, want := strings.Fields(string(out)), []string{"192.0.2.1", "2001:db8::2", "192.0.2.3", "192.0.2.4", "192.0.2.8"}; err != nil || !slices.Equal(got, want) {

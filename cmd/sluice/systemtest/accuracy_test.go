@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"sluice/bench"
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
@@ -16,7 +17,7 @@ import (
 func TestBenchAccuracy_FindsNothing_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := startCluster(t, options{variables: []string{"SLUICE_LIMITS__DEBUG_HEADER=true"}})
+	c := harness.StartCluster(t, harness.Options{Variables: []string{"SLUICE_LIMITS__DEBUG_HEADER=true"}})
 	report := benchAccuracy(t, c, "--window", "4", "--patterns", "edge,hopping")
 	for _, r := range report.Results {
 		if r.Admitted < 10 || r.Failed > 0 || r.WastedPercent == nil || *r.WastedPercent > 0 || r.WaitedPercent == nil {
@@ -29,7 +30,7 @@ func TestBenchAccuracy_FindsNothing_Long(t *testing.T) {
 func TestBenchAccuracy_TokenBucket_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := startCluster(t, options{variables: []string{"SLUICE_LIMITS__DEBUG_HEADER=true", "SLUICE_LIMITS__API_KEY__ALGORITHM=token_bucket"}})
+	c := harness.StartCluster(t, harness.Options{Variables: []string{"SLUICE_LIMITS__DEBUG_HEADER=true", "SLUICE_LIMITS__API_KEY__ALGORITHM=token_bucket"}})
 	report := benchAccuracy(t, c, "--algorithm", "token_bucket", "--window", "4", "--patterns", "hopping,sustained", "--duration", "3s")
 	for _, r := range report.Results {
 		switch {
@@ -50,13 +51,13 @@ func TestBenchAccuracy_TokenBucket_Long(t *testing.T) {
 }
 
 // benchAccuracy measures a limit of 10 with two patterns.
-func benchAccuracy(t *testing.T, c *cluster, args ...string) (report bench.Report) {
+func benchAccuracy(t *testing.T, c *harness.Cluster, args ...string) (report bench.Report) {
 	t.Helper()
 	html := filepath.Join(t.TempDir(), "report.html")
-	args = append([]string{"bench", "accuracy", "--json", "--target", strings.Join(c.urls, ","), "--limit", "10", "--requests", "300", "--deadline", "1m", "--html", html}, args...)
-	run := exec.CommandContext(t.Context(), binary, args...)
-	run.Env = cleanEnvironment()
-	var stderr lockedBuffer
+	args = append([]string{"bench", "accuracy", "--json", "--target", strings.Join(c.URLs, ","), "--limit", "10", "--requests", "300", "--deadline", "1m", "--html", html}, args...)
+	run := exec.CommandContext(t.Context(), harness.Binary(), args...)
+	run.Env = harness.CleanEnvironment()
+	var stderr harness.LockedBuffer
 	run.Stderr = &stderr
 	stdout, err := run.Output()
 	if err != nil {

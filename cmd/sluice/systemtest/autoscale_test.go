@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
@@ -27,7 +28,7 @@ const groupSlots = 6
 
 // scalingGroup starts and stops machines as an autoscaler does: it reads only /readyz, and runs no command of Sluice.
 type scalingGroup struct {
-	*seller
+	*harness.Seller
 	slots   []string // public addresses
 	running []int    // nodes, the oldest first
 	proxies []string // URLs
@@ -51,8 +52,8 @@ var groupRates = []struct {
 
 func startGroup(t *testing.T, variables ...string) *scalingGroup {
 	t.Helper()
-	nginx, haproxy := needProgram(t, "nginx"), needProgram(t, "haproxy")
-	app := serve(t, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	nginx, haproxy := harness.NeedProgram(t, "nginx"), harness.NeedProgram(t, "haproxy")
+	app := harness.Serve(t, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	var routes, policies []string
 	for _, r := range groupRates {
 		routes = append(routes, fmt.Sprintf(`{ name = %q, path = "/%[1]s", upstreams = [%q], rules = [{ methods = ["*"] }] }`, r.name, app.URL))
@@ -60,27 +61,27 @@ func startGroup(t *testing.T, variables ...string) *scalingGroup {
 			r.name, r.limit, r.window.Seconds(), r.algorithm))
 	}
 	variables = append(variables, "SLUICE_ROUTES=["+strings.Join(routes, ",")+"]", "SLUICE_LIMITS__POLICIES=["+strings.Join(policies, ",")+"]",
-		"SLUICE_HTTP__DRAIN_DELAY=2s", "SLUICE_LIMITS__ANONYMOUS__WINDOW="+longWindow())
+		"SLUICE_HTTP__DRAIN_DELAY=2s", "SLUICE_LIMITS__ANONYMOUS__WINDOW="+harness.LongWindow())
 	if *autoscaleRounds > 0 {
 		variables = append(variables, "SLUICE_MEMBERSHIP__STABILIZATION_TIME=10s")
 	}
-	g := &scalingGroup{seller: startSeller(t, 3, variables...), running: []int{1, 2, 3}}
-	g.stop() // the group starts its nodes itself, so that it sees them end
+	g := &scalingGroup{Seller: harness.StartSeller(t, 3, variables...), running: []int{1, 2, 3}}
+	g.Stop() // the group starts its nodes itself, so that it sees them end
 	for _, node := range g.running {
-		g.startNode(t, node)
-		g.slots = append(g.slots, strings.TrimPrefix(g.urls[node-1], "http://"))
+		g.StartNode(t, node)
+		g.slots = append(g.slots, strings.TrimPrefix(g.URLs[node-1], "http://"))
 	}
 	for _, node := range g.running {
-		g.waitReadyz(t, node, 3*readyWithin)
+		g.WaitReadyz(t, node, 3*harness.ReadyWithin)
 	}
 	for len(g.slots) < groupSlots {
 		g.slots = append(g.slots, g.freeAddress())
 	}
 	for _, dir := range []string{"", "forward-auth"} {
-		c := proxyConfig{example: filepath.Join(dir, "nginx.conf"), replace: []string{"127.0.0.1:9000", app.Listener.Addr().String()}}
-		c.beside = []string{"forward-auth/nginx-location.conf"}
-		g.proxies = append(g.proxies, runProxy(t, c, func(dir, config string) *exec.Cmd {
-			shipped, cmd := string(read(t, config)), nginxCommand(nginx)(dir, config)
+		c := harness.ProxyConfig{Example: filepath.Join(dir, "nginx.conf"), Replace: []string{"127.0.0.1:9000", app.Listener.Addr().String()}}
+		c.Beside = []string{"forward-auth/nginx-location.conf"}
+		g.proxies = append(g.proxies, harness.RunProxy(t, c, func(dir, config string) *exec.Cmd {
+			shipped, cmd := string(harness.ReadFile(t, config)), harness.NginxCommand(nginx)(dir, config)
 			g.listServers(config, shipped, g.inService())
 			g.reloads = append(g.reloads, func() {
 				g.listServers(config, shipped, g.inService())
@@ -88,19 +89,19 @@ func startGroup(t *testing.T, variables ...string) *scalingGroup {
 			})
 			return cmd
 		}))
-		c.example, c.beside, c.ports = filepath.Join(dir, "haproxy.cfg"), []string{"forward-auth/haproxy.lua"}, []string{"127.0.0.1:8001"}
-		g.proxies = append(g.proxies, runProxy(t, c, func(dir, config string) *exec.Cmd {
-			g.listServers(config, string(read(t, config)), g.slots)
+		c.Example, c.Beside, c.Ports = filepath.Join(dir, "haproxy.cfg"), []string{"forward-auth/haproxy.lua"}, []string{"127.0.0.1:8001"}
+		g.proxies = append(g.proxies, harness.RunProxy(t, c, func(dir, config string) *exec.Cmd {
+			g.listServers(config, string(harness.ReadFile(t, config)), g.slots)
 			cmd := exec.Command(haproxy, "-db", "-f", config)
 			cmd.Dir = dir
 			return cmd
 		}))
 	}
-	key := g.newKey(1, "probe", ampleQuota)
+	key := g.NewKey(1, "probe", harness.AmpleQuota)
 	for _, url := range g.proxies {
-		eventually(t, readyWithin, "the proxy has found the empty slots", func() error {
+		harness.Eventually(t, harness.ReadyWithin, "the proxy has found the empty slots", func() error {
 			for range 2 * groupSlots {
-				if res, err := send(url, request{path: "/hour", key: key.secret}); err != nil || res.status != http.StatusOK {
+				if res, err := harness.Send(url, harness.Request{Path: "/hour", Key: key.Secret}); err != nil || res.Status != http.StatusOK {
 					return fmt.Errorf("got %v, %v", res, err)
 				}
 			}
@@ -108,8 +109,8 @@ func startGroup(t *testing.T, variables ...string) *scalingGroup {
 		})
 	}
 	for _, r := range groupRates {
-		eventually(t, 3*readyWithin, "the short windows that the restart has cost are over", func() error {
-			if res, err := send(g.urls[0], request{path: "/" + r.name, key: key.secret}); err != nil || res.status != http.StatusOK {
+		harness.Eventually(t, 3*harness.ReadyWithin, "the short windows that the restart has cost are over", func() error {
+			if res, err := harness.Send(g.URLs[0], harness.Request{Path: "/" + r.name, Key: key.Secret}); err != nil || res.Status != http.StatusOK {
 				return fmt.Errorf("got %v, %v", res, err)
 			}
 			return nil
@@ -121,7 +122,7 @@ func startGroup(t *testing.T, variables ...string) *scalingGroup {
 func (g *scalingGroup) freeAddress() string {
 	port, err := sluicetest.Ports(1)
 	if err != nil {
-		g.t.Fatal(err)
+		g.T.Fatal(err)
 	}
 	return fmt.Sprintf("127.0.0.1:%d", port)
 }
@@ -129,7 +130,7 @@ func (g *scalingGroup) freeAddress() string {
 // inService returns the public addresses of the running machines.
 func (g *scalingGroup) inService() (addresses []string) {
 	for _, node := range g.running {
-		addresses = append(addresses, strings.TrimPrefix(g.urls[node-1], "http://"))
+		addresses = append(addresses, strings.TrimPrefix(g.URLs[node-1], "http://"))
 	}
 	return addresses
 }
@@ -147,10 +148,10 @@ func (g *scalingGroup) listServers(path, shipped string, addresses []string) {
 	})
 	// nginx may still be reading the file for its last reload.
 	if err := os.WriteFile(path+".new", []byte(text), 0o600); err != nil {
-		g.t.Fatal(err)
+		g.T.Fatal(err)
 	}
 	if err := os.Rename(path+".new", path); err != nil {
-		g.t.Fatal(err)
+		g.T.Fatal(err)
 	}
 }
 
@@ -159,29 +160,29 @@ func (g *scalingGroup) setRunning(nodes []int) {
 	for _, reload := range g.reloads {
 		reload()
 	}
-	g.t.Logf("%s: nodes %v are in service", time.Now().UTC().Format(time.StampMilli), nodes)
+	g.T.Logf("%s: nodes %v are in service", time.Now().UTC().Format(time.StampMilli), nodes)
 }
 
 // grow starts new machines together, and waits until they are ready.
 func (g *scalingGroup) grow(count int) {
-	t := g.t
-	join := fmt.Sprintf("join = [%q]", nodeSetting(t, g.cluster, g.running[0], "peer"))
-	image := regexp.MustCompile(`initial_members = .*`).ReplaceAllString(string(read(t, filepath.Join(g.dir, "node1.toml"))), join)
+	t := g.T
+	join := fmt.Sprintf("join = [%q]", harness.NodeSetting(t, g.Cluster, g.running[0], "peer"))
+	image := regexp.MustCompile(`initial_members = .*`).ReplaceAllString(string(harness.ReadFile(t, filepath.Join(g.Dir, "node1.toml"))), join)
 	var added []int
 	for range count {
-		node, public := len(g.urls)+1, g.slots[len(g.urls)%groupSlots]
+		node, public := len(g.URLs)+1, g.slots[len(g.URLs)%groupSlots]
 		own := []string{`"node1"`, fmt.Sprintf(`"node%d"`, node)}
 		for table, address := range map[string]string{"http": public, "peer": g.freeAddress(), "gossip": g.freeAddress(), "admin": g.freeAddress()} {
-			own = append(own, fmt.Sprintf("listen = %q", nodeSetting(t, g.cluster, 1, table)), fmt.Sprintf("listen = %q", address))
+			own = append(own, fmt.Sprintf("listen = %q", harness.NodeSetting(t, g.Cluster, 1, table)), fmt.Sprintf("listen = %q", address))
 		}
-		if err := os.WriteFile(filepath.Join(g.dir, fmt.Sprintf("node%d.toml", node)), []byte(strings.NewReplacer(own...).Replace(image)), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(g.Dir, fmt.Sprintf("node%d.toml", node)), []byte(strings.NewReplacer(own...).Replace(image)), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		g.urls, added = append(g.urls, "http://"+public), append(added, node)
-		g.startNode(t, node)
+		g.URLs, added = append(g.URLs, "http://"+public), append(added, node)
+		g.StartNode(t, node)
 	}
 	for _, node := range added {
-		g.waitReadyz(t, node, 2*time.Minute) // a full cluster may wait a minute before it removes a dead member
+		g.WaitReadyz(t, node, 2*time.Minute) // a full cluster may wait a minute before it removes a dead member
 	}
 	g.setRunning(slices.Concat(g.running, added))
 }
@@ -190,17 +191,17 @@ func (g *scalingGroup) grow(count int) {
 func (g *scalingGroup) shrink(count int, signal syscall.Signal) {
 	ending := g.running[:count]
 	for _, node := range ending {
-		g.byHand[node].cmd.Process.Signal(signal)
+		g.ByHand[node].Cmd.Process.Signal(signal)
 	}
 	g.setRunning(g.running[count:])
 	for _, node := range ending {
 		select {
-		case <-g.byHand[node].done:
+		case <-g.ByHand[node].Done:
 		case <-time.After(45 * time.Second): // as the shipped unit and chart wait
-			g.t.Fatalf("node%d does not stop", node)
+			g.T.Fatalf("node%d does not stop", node)
 		}
-		if state := g.byHand[node].cmd.ProcessState; signal == syscall.SIGTERM && !state.Success() {
-			g.t.Errorf("node%d ended with %v", node, state)
+		if state := g.ByHand[node].Cmd.ProcessState; signal == syscall.SIGTERM && !state.Success() {
+			g.T.Errorf("node%d ended with %v", node, state)
 		}
 	}
 }
@@ -217,9 +218,9 @@ func (g *scalingGroup) churn() {
 
 // waitThreeVoters waits until the three running machines are the voters. If clean is set, the status must also show no problem.
 func (g *scalingGroup) waitThreeVoters(clean bool) {
-	g.t.Helper()
-	eventually(g.t, 30*time.Second, "the running nodes are the voters", func() error {
-		stdout, stderr, err := g.command(g.t, g.running[0], "cluster", "status")
+	g.T.Helper()
+	harness.Eventually(g.T, 30*time.Second, "the running nodes are the voters", func() error {
+		stdout, stderr, err := g.Command(g.T, g.running[0], "cluster", "status")
 		if !strings.Contains(stdout, "3 of 3 voters answer, 1 more may fail") || clean && (err != nil || strings.Contains(stdout, "note:")) {
 			return fmt.Errorf("%v: %s%s", err, stdout, stderr)
 		}
@@ -232,15 +233,15 @@ func TestAutoscale_LeaveOnStop_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	g := startGroup(t, "SLUICE_LEAVE_ON_STOP=true")
-	exact := map[string]request{
-		"rate":  {path: "/api/v1/auth/verify", address: newAddress()},
-		"quota": {path: "/hour", key: g.newKey(1, "exact", soldQuota{limit: 10, window: "month"}.rateLimit()).secret},
+	exact := map[string]harness.Request{
+		"rate":  {Path: "/api/v1/auth/verify", Address: harness.NewAddress()},
+		"quota": {Path: "/hour", Key: g.NewKey(1, "exact", harness.SoldQuota{Limit: 10, Window: "month"}.RateLimit()).Secret},
 	}
 	spend := func(tries, want int) {
 		for name, r := range exact {
 			passed := 0
 			for i := range tries {
-				if passes(t, g.urls[g.running[i%3]-1], r) {
+				if harness.Passes(t, g.URLs[g.running[i%3]-1], r) {
 					passed++
 				}
 			}
@@ -259,13 +260,13 @@ func TestAutoscale_LeaveOnStop_Long(t *testing.T) {
 	})
 	defer end()
 	for _, r := range groupRates {
-		key, c := g.newKey(1, r.name, ampleQuota), &steadyClient{window: r.window, perWindow: r.limit * 6 / 10}
-		clients[key.id] = c
+		key, c := g.NewKey(1, r.name, harness.AmpleQuota), &steadyClient{window: r.window, perWindow: r.limit * 6 / 10}
+		clients[key.ID] = c
 		load.Go(func() {
-			c.run(stop, func(object) bool {
+			c.run(stop, func(harness.Object) bool {
 				proxy := c.sent % len(g.proxies)
-				res, err := send(g.proxies[proxy], request{path: "/" + r.name, key: key.secret})
-				if err != nil || res.status != http.StatusOK {
+				res, err := harness.Send(g.proxies[proxy], harness.Request{Path: "/" + r.name, Key: key.Secret})
+				if err != nil || res.Status != http.StatusOK {
 					t.Errorf("%s: /%s through proxy %d: %v, %v", time.Now().UTC().Format(time.StampMilli), r.name, proxy, res, err)
 					return false
 				}
@@ -279,10 +280,10 @@ func TestAutoscale_LeaveOnStop_Long(t *testing.T) {
 	ended := time.Now()
 
 	spend(12, 6)
-	var rows map[string]used
-	eventually(t, usagePatience, "the usage report is complete", func() (err error) {
-		r := request{path: "/v1/usage?by=key", header: map[string]string{"Sluice-Operator": "1"}}
-		rows, err = usageByKey("http://"+nodeSetting(t, g.cluster, g.running[0], "admin"), r, ended)
+	var rows map[string]harness.Used
+	harness.Eventually(t, harness.UsagePatience, "the usage report is complete", func() (err error) {
+		r := harness.Request{Path: "/v1/usage?by=key", Header: map[string]string{"Sluice-Operator": "1"}}
+		rows, err = harness.UsageByKey("http://"+harness.NodeSetting(t, g.Cluster, g.running[0], "admin"), r, ended)
 		return err
 	})
 	for id, c := range clients {
@@ -298,7 +299,7 @@ func TestAutoscale_Defaults_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	g := startGroup(t)
-	key := g.newKey(1, "customer", ampleQuota)
+	key := g.NewKey(1, "customer", harness.AmpleQuota)
 	g.churn()
 	g.waitThreeVoters(false)
 	for range min(3, 1+*autoscaleRounds) {
@@ -307,8 +308,8 @@ func TestAutoscale_Defaults_Long(t *testing.T) {
 		g.waitThreeVoters(false)
 	}
 	for _, url := range g.proxies {
-		eventually(t, 3*readyWithin, "a request passes", func() error {
-			if res, err := send(url, request{path: "/fixed", key: key.secret}); err != nil || res.status != http.StatusOK {
+		harness.Eventually(t, 3*harness.ReadyWithin, "a request passes", func() error {
+			if res, err := harness.Send(url, harness.Request{Path: "/fixed", Key: key.Secret}); err != nil || res.Status != http.StatusOK {
 				return fmt.Errorf("got %v, %v", res, err)
 			}
 			return nil

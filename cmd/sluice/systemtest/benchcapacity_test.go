@@ -14,15 +14,16 @@ import (
 	"time"
 
 	"sluice/bench"
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
 // capacity runs `sluice bench capacity` as a user would, with short steps.
 func capacity(t *testing.T, args ...string) (c bench.Capacity, stderr string, err error) {
 	t.Helper()
-	run := exec.CommandContext(t.Context(), binary, append([]string{"bench", "capacity", "--json", "--duration", "1s", "--warmup", "200ms"}, args...)...)
-	run.Env = cleanEnvironment()
-	var errs lockedBuffer
+	run := exec.CommandContext(t.Context(), harness.Binary(), append([]string{"bench", "capacity", "--json", "--duration", "1s", "--warmup", "200ms"}, args...)...)
+	run.Env = harness.CleanEnvironment()
+	var errs harness.LockedBuffer
 	run.Stderr = &errs
 	stdout, err := run.Output()
 	if parsed := json.Unmarshal(stdout, &c); parsed != nil {
@@ -35,10 +36,10 @@ func capacity(t *testing.T, args ...string) (c bench.Capacity, stderr string, er
 // disturbs both, so only gross disagreement counts.
 func TestBenchCapacity_AgreesWithWrk_Long(t *testing.T) {
 	longtest.Skip(t)
-	wrk := needProgram(t, "wrk")
-	c := startCluster(t, options{nodes: 1, variables: []string{"SLUICE_LIMITS__ANONYMOUS__LIMIT=1000000000"}})
+	wrk := harness.NeedProgram(t, "wrk")
+	c := harness.StartCluster(t, harness.Options{Nodes: 1, Variables: []string{"SLUICE_LIMITS__ANONYMOUS__LIMIT=1000000000"}})
 	rate := func() float64 {
-		out, err := exec.CommandContext(t.Context(), wrk, "-t1", "-c32", "-d2s", c.urls[0]+"/api/v1/auth/verify").Output()
+		out, err := exec.CommandContext(t.Context(), wrk, "-t1", "-c32", "-d2s", c.URLs[0]+"/api/v1/auth/verify").Output()
 		found := regexp.MustCompile(`Requests/sec: +([0-9.]+)`).FindSubmatch(out)
 		if err != nil || found == nil || bytes.Contains(out, []byte("Non-2xx")) {
 			t.Fatalf("wrk: %v\n%s", err, out)
@@ -50,7 +51,7 @@ func TestBenchCapacity_AgreesWithWrk_Long(t *testing.T) {
 		return r
 	}
 	before := rate()
-	found, stderr, err := capacity(t, "--target", c.urls[0], "--admin", strings.TrimPrefix(c.adminURL(t, 1), "http://"), "--scenario", "verify-anonymous",
+	found, stderr, err := capacity(t, "--target", c.URLs[0], "--admin", strings.TrimPrefix(c.AdminURL(t, 1), "http://"), "--scenario", "verify-anonymous",
 		"--p99", "500ms", "--trials", "2", "--need", "1")
 	after := rate()
 	switch {
@@ -80,9 +81,9 @@ func TestBenchRun_TellsItsOwnPause_Long(t *testing.T) {
 	longtest.Skip(t)
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer server.Close()
-	run := exec.CommandContext(t.Context(), binary, "bench", "run", "--progress", "--target", server.URL, "--key", "abc", "--rate", "100", "--duration", "5s", "--warmup", "0s")
-	run.Env = cleanEnvironment()
-	var stdout, stderr lockedBuffer
+	run := exec.CommandContext(t.Context(), harness.Binary(), "bench", "run", "--progress", "--target", server.URL, "--key", "abc", "--rate", "100", "--duration", "5s", "--warmup", "0s")
+	run.Env = harness.CleanEnvironment()
+	var stdout, stderr harness.LockedBuffer
 	run.Stdout, run.Stderr = &stdout, &stderr
 	if err := run.Start(); err != nil {
 		t.Fatal(err)

@@ -15,13 +15,14 @@ import (
 	"time"
 
 	"sluice/bench"
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
 // benchCommand returns `sluice bench` with the words of line as its arguments.
 func benchCommand(t *testing.T, line string) *exec.Cmd {
-	cmd := exec.CommandContext(t.Context(), binary, strings.Fields("bench "+line+" --concurrency 4 --deadline 2m --timeout 30s")...)
-	cmd.Env = cleanEnvironment()
+	cmd := exec.CommandContext(t.Context(), harness.Binary(), strings.Fields("bench "+line+" --concurrency 4 --deadline 2m --timeout 30s")...)
+	cmd.Env = harness.CleanEnvironment()
 	return cmd
 }
 
@@ -62,19 +63,19 @@ func interruptBench(t *testing.T, line, at string) {
 func TestBench_NeedsOnlyTheAdminListener_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := startInitCluster(t, 3, `SLUICE_API_HOSTS=["auth.example"]`, "SLUICE_LIMITS__API_KEY__ALGORITHM=fixed_window")
-	admin := " --admin " + c.adminURL(t, 1)
+	c := harness.StartInitCluster(t, 3, `SLUICE_API_HOSTS=["auth.example"]`, "SLUICE_LIMITS__API_KEY__ALGORITHM=fixed_window")
+	admin := " --admin " + c.AdminURL(t, 1)
 	brief := admin + " --keys 1 --duration 1s --warmup 0s"
 	apply := func(settings string) {
 		file := filepath.Join(t.TempDir(), "settings.toml")
-		writeExample(t, file, settings)
-		control{c, t}.run(1, "settings", "apply", file, "--yes")
+		harness.WriteExample(t, file, settings)
+		harness.Control{Cluster: c, T: t}.Run(1, "settings", "apply", file, "--yes")
 	}
 
 	run := benchJSON[bench.LoadReport](t, "run --rate 150"+brief)
 	switch s := run.Steps[0]; {
-	case !slices.Equal(slices.Sorted(slices.Values(run.Targets)), slices.Sorted(slices.Values(c.urls))):
-		t.Errorf("Targets is %v, want %v in any order\n%+v", run.Targets, c.urls, run)
+	case !slices.Equal(slices.Sorted(slices.Values(run.Targets)), slices.Sorted(slices.Values(c.URLs))):
+		t.Errorf("Targets is %v, want %v in any order\n%+v", run.Targets, c.URLs, run)
 	case run.Provenance.Cluster.Seen != 3:
 		t.Errorf("Cluster.Seen is %v, want 3\n%+v", run.Provenance.Cluster.Seen, run)
 	case s.Limit != bench.MaxLimit:
@@ -129,13 +130,13 @@ func TestBench_NeedsOnlyTheAdminListener_Long(t *testing.T) {
 		}
 	}
 
-	apply(readPage(t, "docs/operate/bench.md").blocks("toml")[0].text)
+	apply(harness.ReadPage(t, "docs/operate/bench.md").Blocks("toml")[0].Text)
 	if out, err := benchCommand(t, "accuracy --trials top-up"+admin).CombinedOutput(); err == nil || !strings.Contains(string(out), "trusted_proxies") {
 		t.Errorf("a trial from an untrusted address: %v\n%s", err, out)
 	}
 
 	for _, list := range []string{"key", "user", "org"} {
-		if out, stderr, err := c.command(t, 1, list, "list"); err != nil || strings.Contains(out, "bench") {
+		if out, stderr, err := c.Command(t, 1, list, "list"); err != nil || strings.Contains(out, "bench") {
 			t.Errorf("the bench has left something behind: %v\n%s%s", err, out, stderr)
 		}
 	}
@@ -145,14 +146,14 @@ func TestBench_NeedsOnlyTheAdminListener_Long(t *testing.T) {
 func TestBench_StopsAtTheCeiling_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := startInitCluster(t, 1, "SLUICE_AUTH__REGISTRATION=open", "SLUICE_LIMITS__ANONYMOUS__LIMIT=100")
+	c := harness.StartInitCluster(t, 1, "SLUICE_AUTH__REGISTRATION=open", "SLUICE_LIMITS__ANONYMOUS__LIMIT=100")
 	for _, line := range []string{"run", "capacity", "accuracy"} {
-		out, err := benchCommand(t, line+" --target "+c.urls[0]).CombinedOutput()
+		out, err := benchCommand(t, line+" --target "+c.URLs[0]).CombinedOutput()
 		if err == nil || !strings.HasPrefix(string(out), "sluice: ") || !strings.Contains(string(out), "allows a key 100 requests in 60 s") {
 			t.Errorf("%s: %v\n%s", line, err, out)
 		}
 	}
-	if run := benchJSON[bench.LoadReport](t, "run --rate 20 --keys 2 --duration 1s --warmup 0s --target "+c.urls[0]); run.Steps[0].Admitted == 0 {
+	if run := benchJSON[bench.LoadReport](t, "run --rate 20 --keys 2 --duration 1s --warmup 0s --target "+c.URLs[0]); run.Steps[0].Admitted == 0 {
 		t.Errorf("a load below the ceiling: %+v", run)
 	}
 }

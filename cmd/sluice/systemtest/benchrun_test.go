@@ -10,15 +10,16 @@ import (
 	"testing"
 
 	"sluice/bench"
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
 // runBench runs `sluice bench run` as a user would.
 func runBench(t *testing.T, args ...string) (stdout []byte, stderr string, err error) {
 	t.Helper()
-	run := exec.CommandContext(t.Context(), binary, append([]string{"bench", "run"}, args...)...)
-	run.Env = cleanEnvironment()
-	var errs lockedBuffer
+	run := exec.CommandContext(t.Context(), harness.Binary(), append([]string{"bench", "run"}, args...)...)
+	run.Env = harness.CleanEnvironment()
+	var errs harness.LockedBuffer
 	run.Stderr = &errs
 	stdout, err = run.Output()
 	return stdout, errs.String(), err
@@ -27,10 +28,10 @@ func runBench(t *testing.T, args ...string) (stdout []byte, stderr string, err e
 // TestBenchRun_EveryScenario_Long runs each for a second and looks at what the report says of it.
 func TestBenchRun_EveryScenario_Long(t *testing.T) {
 	longtest.Skip(t)
-	c := startCluster(t, options{nodes: 2, variables: []string{
+	c := harness.StartCluster(t, harness.Options{Nodes: 2, Variables: []string{
 		"SLUICE_LIMITS__ANONYMOUS__LIMIT=1000000", "SLUICE_LIMITS__USER__LIMIT=1000000",
 	}})
-	targets := strings.Join(c.urls, ",")
+	targets := strings.Join(c.URLs, ",")
 	run := func(name string, args ...string) bench.LoadReport {
 		t.Helper()
 		html, output := filepath.Join(t.TempDir(), "report.html"), filepath.Join(t.TempDir(), "report.json")
@@ -143,15 +144,15 @@ func TestBenchRun_TellsAFailingTarget(t *testing.T) {
 	}
 	gone := "http://" + l.Addr().String()
 	l.Close()
-	c := sharedCluster(t)
-	stdout, stderr, err := runBench(t, "--target", c.urls[0]+","+gone, "--duration", "1s")
-	if err == nil || !strings.Contains(stderr, "target "+gone+" cannot be reached") || strings.Contains(stderr, c.urls[0]+" cannot") || len(stdout) > 0 {
+	c := harness.SharedCluster(t)
+	stdout, stderr, err := runBench(t, "--target", c.URLs[0]+","+gone, "--duration", "1s")
+	if err == nil || !strings.Contains(stderr, "target "+gone+" cannot be reached") || strings.Contains(stderr, c.URLs[0]+" cannot") || len(stdout) > 0 {
 		t.Errorf("got %v\n%s%s", err, stdout, stderr)
 	}
 	// A key that nobody knows: the target answers, but not as it should.
-	stdout, stderr, err = runBench(t, "--target", c.urls[0], "--key", "sk_test_unknown", "--duration", "1s", "--rate", "20", "--warmup", "0s")
-	if err == nil || !strings.Contains(stderr, "target "+c.urls[0]+" admitted none of ") ||
-		!strings.Contains(string(stdout), "FAILED: step 1, "+c.urls[0]) || !strings.Contains(stderr, "status 401") || strings.Contains(stderr+string(stdout), "sk_test_unknown") {
+	stdout, stderr, err = runBench(t, "--target", c.URLs[0], "--key", "sk_test_unknown", "--duration", "1s", "--rate", "20", "--warmup", "0s")
+	if err == nil || !strings.Contains(stderr, "target "+c.URLs[0]+" admitted none of ") ||
+		!strings.Contains(string(stdout), "FAILED: step 1, "+c.URLs[0]) || !strings.Contains(stderr, "status 401") || strings.Contains(stderr+string(stdout), "sk_test_unknown") {
 		t.Errorf("got %v\n%s%s", err, stdout, stderr)
 	}
 }

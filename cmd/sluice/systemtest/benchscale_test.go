@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"sluice/bench/scale"
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
@@ -20,9 +21,9 @@ func benchScale(t *testing.T, report any, args string) {
 		t.Skip("needs /proc")
 	}
 	temporary, page := t.TempDir(), filepath.Join(t.TempDir(), "report.html")
-	run := exec.CommandContext(t.Context(), binary, append(strings.Fields("bench "+args), "--rounds", "1", "--json", "--html", page)...)
-	run.Env = append(cleanEnvironment(), "TMPDIR="+temporary)
-	var stderr lockedBuffer
+	run := exec.CommandContext(t.Context(), harness.Binary(), append(strings.Fields("bench "+args), "--rounds", "1", "--json", "--html", page)...)
+	run.Env = append(harness.CleanEnvironment(), "TMPDIR="+temporary)
+	var stderr harness.LockedBuffer
 	run.Stderr = &stderr
 	stdout, err := run.Output()
 	if err == nil {
@@ -73,7 +74,7 @@ func TestBenchLimits_Long(t *testing.T) {
 func TestBenchGateway_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	needProgram(t, "nginx")
+	harness.NeedProgram(t, "nginx")
 	var report scale.GatewayReport
 	benchScale(t, &report, "gateway --keys 3 --duration 200ms --concurrency 2")
 	if len(report.Paths) != 3 || report.Paths[1].Name != "nginx" || report.Paths[1].Ratio.Median <= 0 {

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"sluice/bench"
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
@@ -18,11 +19,11 @@ import (
 func TestBench_FindsANodeWithADomain_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	s := newHTTPSSite(t, 1, ninetyDays, siteName)
-	s.startAll()
-	s.waitCertificate(nil)
+	s := harness.NewHTTPSSite(t, 1, harness.NinetyDays, harness.SiteName)
+	s.StartAll()
+	s.WaitCertificate(nil)
 	root := filepath.Join(t.TempDir(), "root.pem")
-	writeExample(t, root, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.authority.Root.Raw})))
+	harness.WriteExample(t, root, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Authority.Root.Raw})))
 	const run = "run --rate 20 --keys 1 --duration 1s --warmup 0s"
 	trusted := " --ca " + root
 	for _, test := range []struct{ line, want string }{
@@ -30,9 +31,9 @@ func TestBench_FindsANodeWithADomain_Long(t *testing.T) {
 		{run + trusted + " --scenario limits-check", "1 node handled"},
 		{run + trusted + " --scenario gateway --path /orders", "1 node handled"},
 		{run, "failed to verify certificate"},
-		{run + trusted + " --target https://" + s.front, "pass a name from the certificate (" + siteName + ") in --target"},
+		{run + trusted + " --target https://" + s.Front, "pass a name from the certificate (" + harness.SiteName + ") in --target"},
 	} {
-		got, err := benchCommand(t, test.line+" --admin "+s.adminURL(t, 1)).CombinedOutput()
+		got, err := benchCommand(t, test.line+" --admin "+s.AdminURL(t, 1)).CombinedOutput()
 		if !strings.Contains(string(got), test.want) {
 			t.Errorf("%s: got %v and %q, want %q", test.line, err, got, test.want)
 		}
@@ -43,8 +44,8 @@ func TestBench_FindsANodeWithADomain_Long(t *testing.T) {
 func TestBench_NamesSkippedPolicies_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := control{startInitCluster(t, 1), t}
-	application := httptest.NewServer(http.HandlerFunc(streamIfAsked))
+	c := harness.Control{Cluster: harness.StartInitCluster(t, 1), T: t}
+	application := httptest.NewServer(http.HandlerFunc(harness.StreamIfAsked))
 	defer application.Close()
 	settings := fmt.Sprintf(`routes = [
   { name = "app", path = "/", upstream = %q, rules = [{ methods = ["GET"] }] },
@@ -60,14 +61,14 @@ limits.policies = [
   { name = "visitors", by = ["address"], routes = ["paid"], limit = 100000, window = "1m" },
 ]`, application.URL)
 	file := filepath.Join(t.TempDir(), "settings.toml")
-	writeExample(t, file, settings)
-	c.run(1, "settings", "apply", file, "--yes")
-	secret, stderr, err := c.command(t, 1, "key", "create", "load", "--owner", "acme")
+	harness.WriteExample(t, file, settings)
+	c.Run(1, "settings", "apply", file, "--yes")
+	secret, stderr, err := c.Command(t, 1, "key", "create", "load", "--owner", "acme")
 	if err != nil {
 		t.Fatal(err, stderr)
 	}
 	key := " --key " + strings.TrimSpace(secret)
-	c.run(1, "balance", "create", "default", "credits", "--owner", "acme", "--refill", "1000")
+	c.Run(1, "balance", "create", "default", "credits", "--owner", "acme", "--refill", "1000")
 
 	const gateway = " --scenario gateway --path "
 	names := regexp.MustCompile("everywhere|routed|daily|streams|credits|trial|visitors")
@@ -78,7 +79,7 @@ limits.policies = [
 		key + gateway + "/orders": "credits",
 		key + gateway + "/paid":   "routed streams",
 	} {
-		report := benchJSON[bench.LoadReport](t, "run --rate 10 --duration 1s --warmup 0s --admin "+c.adminURL(t, 1)+flags)
+		report := benchJSON[bench.LoadReport](t, "run --rate 10 --duration 1s --warmup 0s --admin "+c.AdminURL(t, 1)+flags)
 		got := strings.Join(names.FindAllString(strings.Join(report.Notes, "\n"), -1), " ")
 		if got != want {
 			t.Errorf("with %q: got the skipped policies %q, want %q", flags, got, want)

@@ -16,6 +16,7 @@ import (
 
 	"sluice/bench/balances"
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
@@ -32,26 +33,26 @@ var boundsWhenBusy = map[string]float64{
 func TestBenchAccuracy_Balances_Long(t *testing.T) {
 	longtest.Skip(t)
 	// A dead node's slots return after dead_after, so that is short.
-	c := control{startCluster(t, options{variables: []string{"SLUICE_LIMITS__LEASE=6s", "SLUICE_LIMITS__DEAD_AFTER=9s"}}), t}
+	c := harness.Control{Cluster: harness.StartCluster(t, harness.Options{Variables: []string{"SLUICE_LIMITS__LEASE=6s", "SLUICE_LIMITS__DEAD_AFTER=9s"}}), T: t}
 	port, err := sluicetest.Ports(1)
 	if err != nil {
 		t.Fatal(err)
 	}
 	upstream, settings, output := fmt.Sprint("127.0.0.1:", port), filepath.Join(t.TempDir(), "trials.toml"), filepath.Join(t.TempDir(), "report.json")
-	writeExample(t, settings, strings.ReplaceAll(readPage(t, "docs/operate/bench.md").blocks("toml")[0].text, "127.0.0.1:9777", upstream))
-	seller := register(t, c.urls[0])
-	c.run(1, "settings", "apply", settings, "--yes")
-	c.run(1, "org", "set-seller", seller.organization)
-	c.run(1, "org", "set-plan", seller.organization, "bench")
+	harness.WriteExample(t, settings, strings.ReplaceAll(harness.ReadPage(t, "docs/operate/bench.md").Blocks("toml")[0].Text, "127.0.0.1:9777", upstream))
+	seller := harness.Register(t, c.URLs[0])
+	c.Run(1, "settings", "apply", settings, "--yes")
+	c.Run(1, "org", "set-seller", seller.Organization)
+	c.Run(1, "org", "set-plan", seller.Organization, "bench")
 
-	args := []string{"bench", "accuracy", "--trials", "all", "--token", seller.token, "--upstream", upstream, "--output", output,
+	args := []string{"bench", "accuracy", "--trials", "all", "--token", seller.Token, "--upstream", upstream, "--output", output,
 		"--duration", "3s", "--concurrency", "24", "--timeout", "30s", "--deadline", "5m"}
-	for i, url := range c.urls {
-		args = append(args, "--target", url, "--admin", strings.TrimPrefix(c.adminURL(t, i+1), "http://"))
+	for i, url := range c.URLs {
+		args = append(args, "--target", url, "--admin", strings.TrimPrefix(c.AdminURL(t, i+1), "http://"))
 	}
-	exit := c.runWithFaults(args)
+	exit := runWithFaults(c, args)
 	var report balances.Report
-	if err := json.Unmarshal(read(t, output), &report); err != nil || len(report.Results) != len(balances.Names()) {
+	if err := json.Unmarshal(harness.ReadFile(t, output), &report); err != nil || len(report.Results) != len(balances.Names()) {
 		t.Fatalf("%d trials have run: %v", len(report.Results), err)
 	}
 	if passed := report.Failures() == nil; passed != (exit == nil) || passed != report.Passed {
@@ -74,8 +75,8 @@ func TestBenchAccuracy_Balances_Long(t *testing.T) {
 }
 
 // runWithFaults runs the program with a fault command that hands each action to the test's goroutine.
-func (c control) runWithFaults(args []string) error {
-	asked, done, ctx := make(chan *http.Request), make(chan struct{}, 1), c.t.Context()
+func runWithFaults(c harness.Control, args []string) error {
+	asked, done, ctx := make(chan *http.Request), make(chan struct{}, 1), c.T.Context()
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		select {
 		case asked <- r:
@@ -83,37 +84,37 @@ func (c control) runWithFaults(args []string) error {
 		case <-ctx.Done():
 		}
 	}))
-	c.t.Cleanup(server.Close)
+	c.T.Cleanup(server.Close)
 	defer close(done)
-	script := filepath.Join(c.t.TempDir(), "fault")
+	script := filepath.Join(c.T.TempDir(), "fault")
 	if err := os.WriteFile(script, fmt.Appendf(nil, "#!/bin/sh\nexec curl -fsS --noproxy '*' \"%s/?action=$1&target=$2\"\n", server.URL), 0o700); err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
-	var output lockedBuffer
-	defer func() { c.t.Log(output.String()) }()
-	run, exit := exec.CommandContext(ctx, binary, append(args, "--fault-command", script)...), make(chan error, 1)
-	run.Env, run.Stdout, run.Stderr = cleanEnvironment(), &output, &output
+	var output harness.LockedBuffer
+	defer func() { c.T.Log(output.String()) }()
+	run, exit := exec.CommandContext(ctx, harness.Binary(), append(args, "--fault-command", script)...), make(chan error, 1)
+	run.Env, run.Stdout, run.Stderr = harness.CleanEnvironment(), &output, &output
 	go func() { exit <- run.Run() }()
 	for {
 		select {
 		case err := <-exit:
 			return err
 		case r := <-asked:
-			c.cause(balances.Action(r.FormValue("action")), 1+slices.Index(c.urls, r.FormValue("target")))
+			causeFault(c, balances.Action(r.FormValue("action")), 1+slices.Index(c.URLs, r.FormValue("target")))
 			done <- struct{}{}
 		}
 	}
 }
 
-func (c control) cause(action balances.Action, node int) {
+func causeFault(c harness.Control, action balances.Action, node int) {
 	switch action {
 	case balances.Kill:
-		c.end(syscall.SIGKILL, node)
+		c.End(syscall.SIGKILL, node)
 	case balances.CutPower:
-		c.cutPower(node)
+		c.CutPower(node)
 	case balances.Start:
-		c.start(node)
+		c.Start(node)
 	case balances.Remove:
-		c.run(c.leading(), "cluster", "remove", fmt.Sprint("node", node))
+		c.Run(c.Leading(), "cluster", "remove", fmt.Sprint("node", node))
 	}
 }

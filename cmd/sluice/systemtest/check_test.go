@@ -7,6 +7,7 @@ import (
 	"sync"
 	"testing"
 
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
@@ -14,24 +15,24 @@ import (
 // end, give or take one.
 func TestCheck_IsNeverExceeded_Long(t *testing.T) {
 	longtest.Skip(t)
-	c := sharedCluster(t)
-	a := register(t, c.urls[0])
-	key := a.newKey(t, c.urls[1], 1_000_000, "limits:check")
+	c := harness.SharedCluster(t)
+	a := harness.Register(t, c.URLs[0])
+	key := a.NewKey(t, c.URLs[1], 1_000_000, "limits:check")
 	const limit = 100
-	ask := request{
-		method: "POST", path: "/api/v1/limits/check", key: key.secret, address: a.address,
-		body: map[string]any{"key": "crowd", "limit": limit, "window_seconds": 86_400, "algorithm": "sliding_window"},
+	ask := harness.Request{
+		Method: "POST", Path: "/api/v1/limits/check", Key: key.Secret, Address: a.Address,
+		Body: map[string]any{"key": "crowd", "limit": limit, "window_seconds": 86_400, "algorithm": "sliding_window"},
 	}
 	var mu sync.Mutex
 	passed, failed := 0, error(nil)
 	one := func(i int) {
-		res, err := send(c.urls[i%len(c.urls)], ask)
+		res, err := harness.Send(c.URLs[i%len(c.URLs)], ask)
 		var v struct{ Allowed bool }
-		if err == nil && res.status != http.StatusOK {
+		if err == nil && res.Status != http.StatusOK {
 			err = fmt.Errorf("got %v", res)
 		}
 		if err == nil {
-			err = json.Unmarshal(res.body, &v)
+			err = json.Unmarshal(res.Body, &v)
 		}
 		mu.Lock()
 		defer mu.Unlock()
@@ -57,7 +58,7 @@ func TestCheck_IsNeverExceeded_Long(t *testing.T) {
 	}
 	all.Wait()
 	t.Logf("%d passed at once", passed)
-	for i := range 10 * len(c.urls) {
+	for i := range 10 * len(c.URLs) {
 		one(i)
 	}
 	if failed != nil {
@@ -67,23 +68,4 @@ func TestCheck_IsNeverExceeded_Long(t *testing.T) {
 	if passed > limit || passed < limit-1 {
 		t.Errorf("%d checks passed, want %d or %d", passed, limit-1, limit)
 	}
-}
-
-// TestManual_PythonExamples_Long runs the program of docs/protect/from-code.md with the keys and the route that the page creates.
-func TestManual_PythonExamples_Long(t *testing.T) {
-	longtest.Skip(t)
-	t.Parallel()
-	for _, program := range []string{"python3", "bash", "curl", "jq"} {
-		needProgram(t, program)
-	}
-	page := readPage(t, "docs/protect/from-code.md")
-	verify := page.blocks("python")[0]
-	commands := append([]shownCommand{saveFirstSettings(t)}, page.commands(t)...)
-	expect := func(program fence, variable, output string) {
-		commands = append(commands, shownCommand{program.place, variable + " python3 <<'END'\n" + program.text + "END\n", output})
-	}
-	expect(verify, "", "admitted: hooli")
-	expect(verify, "CALLER_KEY=$SERVICE_KEY", "refused: insufficient_scope")
-	expect(verify, "CALLER_KEY=guessed", "refused: invalid_credential")
-	startReadersNode(t).follow(t, commands)
 }

@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
@@ -32,19 +33,19 @@ type checklist struct {
 // TestRunbook_Checklist_Long replaces every secret of three nodes under a light load, by the commands of the checklist.
 func TestRunbook_Checklist_Long(t *testing.T) {
 	longtest.Skip(t)
-	needProgram(t, "truncate")
+	harness.NeedProgram(t, "truncate")
 	t.Parallel()
 	c := &checklist{}
 	shared := t.TempDir() // files that are the same on every machine
 	tokens, webhook := filepath.Join(shared, "operators"), filepath.Join(shared, "webhook.secret")
-	writeExample(t, tokens, rand.Text()+rand.Text())
-	writeExample(t, webhook, c.newWebhookSecret())
+	harness.WriteExample(t, tokens, rand.Text()+rand.Text())
+	harness.WriteExample(t, webhook, c.newWebhookSecret())
 	sections := fmt.Sprintf("\n[[admin.tokens]]\nname = \"olga\"\nfile = %q\ncalls = [\"read\"]\n", tokens) +
 		fmt.Sprintf("\n[[webhooks]]\nurl = %q\nsecret_file = %q\nevents = [\"api_key.leaked\"]\n", c.startReceiver(t), webhook)
 	// The load keeps to half of this limit.
-	c.runbook = runbookAt(t, startInitClusterWith(t, 3, sections, "SLUICE_LIMITS__API_KEY__LIMIT=1200"))
-	c.fleet = &initFleet{cluster: c.cluster, t: t, serving: []int{1, 2, 3}}
-	c.values["USER"] = c.newUser().username
+	c.runbook = runbookAt(t, harness.StartInitClusterWith(t, 3, sections, "SLUICE_LIMITS__API_KEY__LIMIT=1200"))
+	c.fleet = &initFleet{Cluster: c.Cluster, t: t, serving: []int{1, 2, 3}}
+	c.values["USER"] = c.newUser().Username
 	outsider := c.copyMachine(3)
 	stop := c.startLoad()
 	defer stop()
@@ -56,8 +57,8 @@ func TestRunbook_Checklist_Long(t *testing.T) {
 	c.replaceGossipKey()
 	c.do("sluice cluster rotate-signing-key", 0, "signs from")
 	c.do("mkdir -m 700 successor && sluice cert new ca --cluster NAME --out successor", 0, "peer-ca.key")
-	writeExample(t, webhook, c.newWebhookSecret())
-	c.operate(t, 1, "webhook", "test")
+	harness.WriteExample(t, webhook, c.newWebhookSecret())
+	c.Operate(t, 1, "webhook", "test")
 	c.replaceBackupKey()
 	_, lines := runbookParts(t)
 	if len(lines) == 0 {
@@ -77,17 +78,17 @@ func TestRunbook_Checklist_Long(t *testing.T) {
 
 // startLoad sends ten requests a second until stop is called. Each must get a 200.
 func (c *checklist) startLoad() (stop func()) {
-	key, done := c.newKey().secret, make(chan struct{})
+	key, done := c.newKey().Secret, make(chan struct{})
 	var load sync.WaitGroup
 	load.Go(func() {
 		for sent := 1; ; sent++ {
 			if err := c.fleet.pass(key); err != nil {
-				c.t.Errorf("request %d at %s: %v; want 200", sent, time.Now().UTC().Format(time.StampMilli), err)
+				c.T.Errorf("request %d at %s: %v; want 200", sent, time.Now().UTC().Format(time.StampMilli), err)
 			}
 			select {
 			case <-time.After(100 * time.Millisecond):
 			case <-done:
-				c.t.Logf("%d requests were sent", sent)
+				c.T.Logf("%d requests were sent", sent)
 				return
 			}
 		}
@@ -102,22 +103,22 @@ func (c *checklist) startLoad() (stop func()) {
 func (c *checklist) restartInTurn() {
 	for node := 1; node <= 3; node++ {
 		c.fleet.retire(node, syscall.SIGTERM)
-		c.startNode(c.t, node)
+		c.StartNode(c.T, node)
 		c.fleet.enter(node)
 		c.until(lookStatus, 0, "3 of 3 voters answer")
 	}
 }
 
 func (c *checklist) replaceToken(file string) {
-	old := string(read(c.t, file))
+	old := string(harness.ReadFile(c.T, file))
 	fresh := strings.TrimSpace(c.do("sluice secret new", 0, "^slsec_"))
-	writeExample(c.t, file, fresh)
-	c.signal(syscall.SIGHUP, 1, 2, 3)
+	harness.WriteExample(c.T, file, fresh)
+	c.Signal(syscall.SIGHUP, 1, 2, 3)
 	for node := 1; node <= 3; node++ {
 		for token, status := range map[string]int{old: http.StatusUnauthorized, fresh: http.StatusOK} {
-			eventually(c.t, readyWithin, fmt.Sprintf("node%d answers a token with %d", node, status), func() error {
-				res, err := send("http://"+c.on(node).admin(), request{path: "/v1/secrets", token: token})
-				if err == nil && res.status != status {
+			harness.Eventually(c.T, harness.ReadyWithin, fmt.Sprintf("node%d answers a token with %d", node, status), func() error {
+				res, err := harness.Send("http://"+c.on(node).admin(), harness.Request{Path: "/v1/secrets", Token: token})
+				if err == nil && res.Status != status {
 					err = fmt.Errorf("%v", res)
 				}
 				return err
@@ -131,10 +132,10 @@ func (c *checklist) replaceTwoSecrets() {
 	derived := c.gossipKeyInUse()
 	c.do("(umask 077 && sluice secret new >cluster.secret.new)", 0, "^$")
 	c.do("(umask 077 && sluice secret new >key.secret.new)", 0, "^$")
-	cluster, key := read(c.t, filepath.Join(c.work, "cluster.secret.new")), read(c.t, filepath.Join(c.work, "key.secret.new"))
+	cluster, key := harness.ReadFile(c.T, filepath.Join(c.work, "cluster.secret.new")), harness.ReadFile(c.T, filepath.Join(c.work, "key.secret.new"))
 	for _, line := range []string{`previous_cluster_file = "previous-cluster.secret"`, `previous_key_file = "previous.secret"`} {
-		if !strings.Contains(repositoryFile(c.t, "docs/operate/runbook.md"), line) {
-			c.t.Errorf("the runbook does not show the line %s", line)
+		if !strings.Contains(harness.RepositoryFile(c.T, "docs/operate/runbook.md"), line) {
+			c.T.Errorf("the runbook does not show the line %s", line)
 		}
 		c.addSetting("secrets", line)
 	}
@@ -163,14 +164,14 @@ func (c *checklist) replaceTwoSecrets() {
 	}
 	c.restartInTurn()
 	if out := c.do("sluice secret status", 0, `(?s)(yes +\w{16}\n.*){3}`); strings.Contains(out, "previous cluster secret") {
-		c.t.Errorf("the status is %q, want no previous cluster secret", out)
+		c.T.Errorf("the status is %q, want no previous cluster secret", out)
 	}
 }
 
 // eventuallyPrints repeats a command until its output is good.
 func (c *checklist) eventuallyPrints(line, what string, good func(out string) bool) {
-	c.t.Helper()
-	eventually(c.t, 12*readyWithin, what, func() error {
+	c.T.Helper()
+	harness.Eventually(c.T, 12*harness.ReadyWithin, what, func() error {
 		if out, _ := c.try(line); !good(out) {
 			return fmt.Errorf("%s", out)
 		}
@@ -193,8 +194,8 @@ func (c *checklist) replaceGossipKey() {
 func (c *checklist) replaceBackupKey() {
 	c.do("(umask 077 && sluice backup key >backup.key.new)", 0, "^$")
 	c.do("grep -o 'age1.*' backup.key.new >/etc/sluice/backup.pub", 0, "^$")
-	if public := string(read(c.t, filepath.Join(c.machine, "backup.pub"))); !strings.HasPrefix(public, "age1") {
-		c.t.Errorf("backup.pub has %q, want a public key", public)
+	if public := string(harness.ReadFile(c.T, filepath.Join(c.machine, "backup.pub"))); !strings.HasPrefix(public, "age1") {
+		c.T.Errorf("backup.pub has %q, want a public key", public)
 	}
 }
 
@@ -221,17 +222,17 @@ func (c *checklist) startReceiver(t *testing.T) string {
 
 // copyMachine returns the folder of a fourth machine, with the files that a node has now.
 func (c *checklist) copyMachine(node int) (folder string) {
-	folder = filepath.Join(c.dir, "outsider")
+	folder = filepath.Join(c.Dir, "outsider")
 	if err := os.Mkdir(folder, 0o700); err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	edits := []string{fmt.Sprintf(`"node%d"`, node), `"node4"`}
-	peer := c.initPeerPort(4)
-	for table, port := range map[string]int{"http": c.port + 3, "peer": peer, "gossip": peer + 1, "admin": peer + 2} {
-		edits = append(edits, fmt.Sprintf("listen = %q", nodeSetting(c.t, c.cluster, node, table)), fmt.Sprintf("listen = %q", loopbackAt(port)))
+	peer := c.InitPeerPort(4)
+	for table, port := range map[string]int{"http": c.Port + 3, "peer": peer, "gossip": peer + 1, "admin": peer + 2} {
+		edits = append(edits, fmt.Sprintf("listen = %q", harness.NodeSetting(c.T, c.Cluster, node, table)), fmt.Sprintf("listen = %q", harness.LoopbackAt(port)))
 	}
 	for _, name := range []string{"node.toml", "cluster.secret"} {
-		writeExample(c.t, filepath.Join(folder, name), strings.NewReplacer(edits...).Replace(string(read(c.t, filepath.Join(c.folder(node), name)))))
+		harness.WriteExample(c.T, filepath.Join(folder, name), strings.NewReplacer(edits...).Replace(string(harness.ReadFile(c.T, filepath.Join(c.folder(node), name)))))
 	}
 	return folder
 }
@@ -239,20 +240,20 @@ func (c *checklist) copyMachine(node int) (folder string) {
 // wantLockedOut starts a node that has the old cluster secret, and lacks nothing else. With the new secret, it then joins.
 func (c *checklist) wantLockedOut(folder string) {
 	give := func(name string) {
-		writeExample(c.t, filepath.Join(folder, name), string(read(c.t, filepath.Join(c.machine, name))))
+		harness.WriteExample(c.T, filepath.Join(folder, name), string(harness.ReadFile(c.T, filepath.Join(c.machine, name))))
 	}
 	give("key.secret")
-	c.startFolder(c.t, folder)
-	eventually(c.t, 3*readyWithin, "the node with the old secret is turned away", func() error {
-		if log := string(read(c.t, filepath.Join(c.dir, "node4-by-hand.log"))); !strings.Contains(log, "does not hold this cluster's secret") {
+	c.StartFolder(c.T, folder)
+	harness.Eventually(c.T, 3*harness.ReadyWithin, "the node with the old secret is turned away", func() error {
+		if log := string(harness.ReadFile(c.T, filepath.Join(c.Dir, "node4-by-hand.log"))); !strings.Contains(log, "does not hold this cluster's secret") {
 			return fmt.Errorf("its log has %s", log)
 		}
 		return nil
 	})
 	if out, _ := c.try(lookStatus); strings.Contains(out, "node4") {
-		c.t.Errorf("the status is %q, want no node4", out)
+		c.T.Errorf("the status is %q, want no node4", out)
 	}
-	c.end(syscall.SIGTERM, 4)
+	c.End(syscall.SIGTERM, 4)
 	give("cluster.secret")
-	c.start(4)
+	c.Start(4)
 }

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/backupfile"
@@ -66,7 +67,7 @@ func TestDebug_AllNodesAndNoSecrets_Long(t *testing.T) {
 		}
 		return path
 	}
-	inFile := func(text string) string { return write(filepath.Join(dir, unique("file")), text) }
+	inFile := func(text string) string { return write(filepath.Join(dir, harness.Unique("file")), text) }
 	read := func(path string) string {
 		text, err := os.ReadFile(path)
 		if err != nil {
@@ -82,7 +83,7 @@ func TestDebug_AllNodesAndNoSecrets_Long(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, secrets["backup key"], _ = strings.Cut(strings.TrimSpace(backupKey), "AGE-SECRET-KEY-")
-	c := startCluster(t, options{variables: []string{
+	c := harness.StartCluster(t, harness.Options{Variables: []string{
 		"SLUICE_LOG__LEVEL=debug",
 		"SLUICE_ADMIN__TOKEN=" + plant("operator's token"),
 		"SLUICE_ADMIN__READ_TOKEN=" + plant("reader's token"),
@@ -94,7 +95,7 @@ func TestDebug_AllNodesAndNoSecrets_Long(t *testing.T) {
 		"SLUICE_BACKUP__KEY_FILE=" + inFile(backupKey),
 		"OTHER_PASSWORD=" + plant("environment"),
 	}})
-	operators, third := "http://"+nodeSetting(t, c, 1, "admin"), filepath.Join(c.dir, "node3.toml")
+	operators, third := "http://"+harness.NodeSetting(t, c, 1, "admin"), filepath.Join(c.Dir, "node3.toml")
 	own, err := node.LoadConfig(third, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -103,35 +104,35 @@ func TestDebug_AllNodesAndNoSecrets_Long(t *testing.T) {
 		secrets[path] = strings.TrimPrefix(strings.TrimSpace(read(path)), "slsec_")
 	}
 
-	a := register(t, c.urls[0])
-	key := a.newKey(t, c.urls[0], 0, "*")
-	secrets["password"], secrets["refresh token"], secrets["access token"], secrets["API key"] = a.password, a.refresh, a.token[len(a.token)-30:], key.secret[16:]
-	for _, r := range []request{
-		{path: "/api/v1/events?token=" + plant("client's query"), key: key.secret, header: map[string]string{"Cookie": "a=" + plant("client's cookie")}},
-		{path: "/api/v1/auth/me", token: plant("wrong token")},
-		{method: "POST", path: "/api/v1/auth/login", body: object{"username": a.username, "password": plant("wrong password")}},
-		{method: "POST", path: "/api/v1/limits/check", key: key.secret, body: object{"key": plant("key of a check"), "limit": 0, "window_seconds": 60}},
+	a := harness.Register(t, c.URLs[0])
+	key := a.NewKey(t, c.URLs[0], 0, "*")
+	secrets["password"], secrets["refresh token"], secrets["access token"], secrets["API key"] = a.Password, a.Refresh, a.Token[len(a.Token)-30:], key.Secret[16:]
+	for _, r := range []harness.Request{
+		{Path: "/api/v1/events?token=" + plant("client's query"), Key: key.Secret, Header: map[string]string{"Cookie": "a=" + plant("client's cookie")}},
+		{Path: "/api/v1/auth/me", Token: plant("wrong token")},
+		{Method: "POST", Path: "/api/v1/auth/login", Body: harness.Object{"username": a.Username, "password": plant("wrong password")}},
+		{Method: "POST", Path: "/api/v1/limits/check", Key: key.Secret, Body: harness.Object{"key": plant("key of a check"), "limit": 0, "window_seconds": 60}},
 	} {
-		if _, err := send(c.urls[1], r); err != nil {
+		if _, err := harness.Send(c.URLs[1], r); err != nil {
 			t.Fatal(err)
 		}
 	}
-	must(t, operators, request{path: "/v1/keys/" + plant("key in place of its id"), token: plant("operator's wrong token")}, http.StatusUnauthorized)
-	link := must(t, operators, request{method: "POST", path: "/v1/console/links", body: object{}, token: secrets["operator's token"]}, http.StatusOK)
-	_, secrets["link"], _ = strings.Cut(link.field(t, "path"), "=")
-	session := must(t, operators, request{method: "POST", path: "/console/session", body: object{"link": secrets["link"]}}, http.StatusOK)
-	secrets["operator's session"] = (&http.Response{Header: session.header}).Cookies()[0].Value
+	harness.Must(t, operators, harness.Request{Path: "/v1/keys/" + plant("key in place of its id"), Token: plant("operator's wrong token")}, http.StatusUnauthorized)
+	link := harness.Must(t, operators, harness.Request{Method: "POST", Path: "/v1/console/links", Body: harness.Object{}, Token: secrets["operator's token"]}, http.StatusOK)
+	_, secrets["link"], _ = strings.Cut(link.Field(t, "path"), "=")
+	session := harness.Must(t, operators, harness.Request{Method: "POST", Path: "/console/session", Body: harness.Object{"link": secrets["link"]}}, http.StatusOK)
+	secrets["operator's session"] = (&http.Response{Header: session.Header}).Cookies()[0].Value
 	settings := inFile(fmt.Sprintf("# %s\n[[auth.issuers]]\nissuer = %q\naudience = 'shop'\njwks_url = %q\n",
 		plant("comment"), failing.URL, failing.URL+"/keys?a=1&key="+plant("query of a URL")))
-	eventually(t, patience, "the settings are applied", func() error {
-		if _, stderr, err := c.command(t, 1, "policy", "apply", "--yes", settings); err != nil {
+	harness.Eventually(t, patience, "the settings are applied", func() error {
+		if _, stderr, err := c.Command(t, 1, "policy", "apply", "--yes", settings); err != nil {
 			return fmt.Errorf("%w: %s", err, stderr)
 		}
 		return nil
 	})
 
 	// The third node has secrets in its file, and no listener for operators.
-	c.kill(t, 3)
+	c.Kill(t, 3)
 	write(third, strings.Replace(read(third), `"`+own.Admin.Listen+`"`, `""`, 1)+fmt.Sprintf(`
 [grpc]
 listen = "127.0.0.1:0"
@@ -141,14 +142,14 @@ issuer = %q
 client_id = "c"
 client_secret = %q
 `, plant("token for gRPC"), failing.URL, plant("secret of another provider")))
-	restarted := c.startNode(t, 3)
+	restarted := c.StartNode(t, 3)
 
 	path := ""
 	collect := func(what string, want map[string]string, says ...string) {
 		t.Helper()
-		eventually(t, patience, what, func() error {
-			path = filepath.Join(dir, unique("debug"))
-			stdout, stderr, err := c.command(t, 1, "debug", "--cpu=100ms", path)
+		harness.Eventually(t, patience, what, func() error {
+			path = filepath.Join(dir, harness.Unique("debug"))
+			stdout, stderr, err := c.Command(t, 1, "debug", "--cpu=100ms", path)
 			if err != nil {
 				t.Fatalf("%v: %s", err, stderr)
 			}
@@ -192,20 +193,20 @@ client_secret = %q
 		t.Errorf("the archive: %v, %v", info, err)
 	}
 	before := read(path)
-	if _, stderr, err := c.command(t, 1, "debug", path); err == nil || !strings.Contains(stderr, "exists") || read(path) != before {
+	if _, stderr, err := c.Command(t, 1, "debug", path); err == nil || !strings.Contains(stderr, "exists") || read(path) != before {
 		t.Errorf("an existing file: %v, %s", err, stderr)
 	}
-	must(t, operators, request{path: "/v1/debug", token: secrets["reader's token"]}, http.StatusForbidden)
-	must(t, operators, request{path: "/v1/debug?cpu=1h", token: secrets["operator's token"]}, http.StatusUnprocessableEntity)
+	harness.Must(t, operators, harness.Request{Path: "/v1/debug", Token: secrets["reader's token"]}, http.StatusForbidden)
+	harness.Must(t, operators, harness.Request{Path: "/v1/debug?cpu=1h", Token: secrets["operator's token"]}, http.StatusUnprocessableEntity)
 
-	c.kill(t, 2)
+	c.Kill(t, 2)
 	if err := restarted.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	collect("an archive without a majority", map[string]string{"summary.json": "did not answer", "node1/status.json": "no majority", "node1/metrics.txt": "\nsluice_"},
 		"1 of 3 nodes", "node2: did not answer", "node3: did not answer")
 	path = filepath.Join(dir, "none")
-	_, _, failed := c.command(t, 2, "debug", path)
+	_, _, failed := c.Command(t, 2, "debug", path)
 	if _, err := os.Stat(path); failed == nil || err == nil {
 		t.Errorf("asking a dead node: %v; its file: %v", failed, err)
 	}

@@ -13,12 +13,13 @@ import (
 
 	"github.com/pb33f/go-yaml"
 
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
 func readDeploy(t *testing.T, name string) string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("..", "..", "..", "deploy", name))
+	text, err := os.ReadFile(filepath.Join(harness.Repository, "deploy", name))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -29,9 +30,9 @@ func readDeploy(t *testing.T, name string) string {
 func TestDeploy_SystemdUnit_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	program := needProgram(t, "systemd-analyze")
+	program := harness.NeedProgram(t, "systemd-analyze")
 	unit := filepath.Join(t.TempDir(), "sluice.service")
-	text := strings.ReplaceAll(readDeploy(t, "systemd/sluice.service"), "/usr/local/bin/sluice", binary) // which it looks for
+	text := strings.ReplaceAll(readDeploy(t, "systemd/sluice.service"), "/usr/local/bin/sluice", harness.Binary()) // which it looks for
 	if err := os.WriteFile(unit, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +53,7 @@ func TestDeploy_SystemdUnit_Long(t *testing.T) {
 func TestDeploy_SystemdRestarts(t *testing.T) {
 	t.Parallel()
 	var wrong *exec.ExitError
-	if err := exec.Command(binary, "node", "--config", filepath.Join(t.TempDir(), "missing.toml")).Run(); !errors.As(err, &wrong) || wrong.ExitCode() == 2 {
+	if err := exec.Command(harness.Binary(), "node", "--config", filepath.Join(t.TempDir(), "missing.toml")).Run(); !errors.As(err, &wrong) || wrong.ExitCode() == 2 {
 		t.Fatalf("without a configuration: %v; want a code that differs from that of a panic", err)
 	}
 	unit, service, _ := strings.Cut(readDeploy(t, "systemd/sluice.service"), "\n[Service]")
@@ -123,7 +124,7 @@ func TestDeploy_KubernetesConfiguration_Long(t *testing.T) {
 			}
 		}
 	}
-	manifests, err := exec.Command(needProgram(t, "helm"), "template", "../../../deploy/helm", "--namespace", "sluice",
+	manifests, err := exec.Command(harness.NeedProgram(t, "helm"), "template", filepath.Join(harness.Repository, "deploy/helm"), "--namespace", "sluice",
 		"--set-json", `trustedProxies=["10.1.0.0/16"],config="routes_default = 'allow'\n[limits.user]\nlimit = 5"`).Output()
 	if err != nil {
 		t.Fatal(err)
@@ -147,7 +148,7 @@ func TestDeploy_KubernetesConfiguration_Long(t *testing.T) {
 	if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	environment := cleanEnvironment()
+	environment := harness.CleanEnvironment()
 	pod := []string{"$(POD_NAME)", "sluice-1", "$(POD_NAMESPACE)", "sluice", "$(POD_IP)", "10.1.2.3"}
 	if len(set.Spec.Template.Spec.Containers) != 1 {
 		t.Fatal("no container")
@@ -155,7 +156,7 @@ func TestDeploy_KubernetesConfiguration_Long(t *testing.T) {
 	for _, e := range set.Spec.Template.Spec.Containers[0].Env {
 		value := strings.NewReplacer(pod...).Replace(e.Value)
 		if e.From.Secret != nil {
-			out, err := exec.Command(binary, "secret", "new").Output()
+			out, err := exec.Command(harness.Binary(), "secret", "new").Output()
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -163,13 +164,13 @@ func TestDeploy_KubernetesConfiguration_Long(t *testing.T) {
 		}
 		environment = append(environment, e.Name+"="+value)
 	}
-	check := exec.Command(binary, "config", "check", "--config", path)
+	check := exec.Command(harness.Binary(), "config", "check", "--config", path)
 	check.Env = environment
 	if out, err := check.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
 	// The same with a variable that is none says no: the check does look.
-	check = exec.Command(binary, "config", "check", "--config", path)
+	check = exec.Command(harness.Binary(), "config", "check", "--config", path)
 	check.Env = append(environment, "SLUICE_PORT=tcp://10.0.0.1:8080")
 	var exit *exec.ExitError
 	if err := check.Run(); !errors.As(err, &exit) || exit.ExitCode() != 2 {

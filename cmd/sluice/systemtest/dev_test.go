@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
@@ -23,25 +24,25 @@ func TestDev_Life_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "made", "by dev")
-	c := startCluster(t, options{dir: dir})
-	if c.took > readyWithin {
-		t.Errorf("ready after %v, want at most %v", c.took, readyWithin)
+	c := harness.StartCluster(t, harness.Options{Dir: dir})
+	if c.Took > harness.ReadyWithin {
+		t.Errorf("ready after %v, want at most %v", c.Took, harness.ReadyWithin)
 	}
-	t.Logf("ready after %v", c.took.Round(time.Millisecond))
-	for i, url := range c.urls {
-		if want := "http://" + net.JoinHostPort("127.0.0.1", strconv.Itoa(c.port+i)); url != want {
+	t.Logf("ready after %v", c.Took.Round(time.Millisecond))
+	for i, url := range c.URLs {
+		if want := "http://" + net.JoinHostPort("127.0.0.1", strconv.Itoa(c.Port+i)); url != want {
 			t.Errorf("node%d is at %s, want %s", i+1, url, want)
 		}
 		for table, distance := range map[string]int{"peer": 10, "gossip": 20, "admin": 30} {
-			if got, want := nodeSetting(t, c, i+1, table), net.JoinHostPort("127.0.0.1", strconv.Itoa(c.port+distance+i)); got != want {
+			if got, want := harness.NodeSetting(t, c, i+1, table), net.JoinHostPort("127.0.0.1", strconv.Itoa(c.Port+distance+i)); got != want {
 				t.Errorf("%s of node%d is at %s, want %s", table, i+1, got, want)
 			}
 		}
-		if err := syscall.Kill(c.pid(t, i+1), 0); err != nil {
+		if err := syscall.Kill(c.PID(t, i+1), 0); err != nil {
 			t.Errorf("node%d's pid file names no process: %v", i+1, err)
 		}
-		check := exec.Command(binary, "config", "check", "--config", filepath.Join(dir, fmt.Sprintf("node%d.toml", i+1)))
-		check.Env = cleanEnvironment()
+		check := exec.Command(harness.Binary(), "config", "check", "--config", filepath.Join(dir, fmt.Sprintf("node%d.toml", i+1)))
+		check.Env = harness.CleanEnvironment()
 		if out, err := check.CombinedOutput(); err != nil {
 			t.Errorf("config check: %v: %s", err, out)
 		}
@@ -51,28 +52,28 @@ func TestDev_Life_Long(t *testing.T) {
 			t.Errorf("%s: %v, %v", name, info, err)
 		}
 	}
-	for _, url := range c.urls[1:] {
-		register(t, url) // every node can take a write
+	for _, url := range c.URLs[1:] {
+		harness.Register(t, url) // every node can take a write
 	}
-	a := register(t, c.urls[0])
-	key := a.newKey(t, c.urls[1], 0, "triggers:read")
+	a := harness.Register(t, c.URLs[0])
+	key := a.NewKey(t, c.URLs[1], 0, "triggers:read")
 
 	// A second one on the same ports is refused before it starts anything.
 	other := filepath.Join(t.TempDir(), "other")
-	out, code := runDev(t, "--dir", other, "--port", strconv.Itoa(c.port+1))
-	if code != 1 || !strings.Contains(out, strconv.Itoa(c.port+1)) || !strings.Contains(out, "in use") {
+	out, code := runDev(t, "--dir", other, "--port", strconv.Itoa(c.Port+1))
+	if code != 1 || !strings.Contains(out, strconv.Itoa(c.Port+1)) || !strings.Contains(out, "in use") {
 		t.Errorf("on a port in use: exit code %d, %s", code, out)
 	}
 	if entries, err := os.ReadDir(other); err != nil || len(entries) > 0 {
 		t.Errorf("what is left of a cluster that never was: %v, %v", entries, err)
 	}
 
-	pids := []int{c.pid(t, 1), c.pid(t, 2), c.pid(t, 3)}
-	c.stop()
-	if code := c.cmd.ProcessState.ExitCode(); code != 0 {
-		t.Errorf("exit code %d after a stop, want 0: %s", code, c.stderr.String())
+	pids := []int{c.PID(t, 1), c.PID(t, 2), c.PID(t, 3)}
+	c.Stop()
+	if code := c.Cmd.ProcessState.ExitCode(); code != 0 {
+		t.Errorf("exit code %d after a stop, want 0: %s", code, c.Stderr.String())
 	}
-	if got, want := c.stdout.String(), "ready "+strings.Join(c.urls, " ")+"\n"; got != want {
+	if got, want := c.Stdout.String(), "ready "+strings.Join(c.URLs, " ")+"\n"; got != want {
 		t.Errorf("standard output %q, want %q", got, want)
 	}
 	for _, pid := range pids {
@@ -88,28 +89,28 @@ func TestDev_Life_Long(t *testing.T) {
 	}
 
 	// Another port, the same data.
-	moved, err := launch(options{dir: dir}, t.TempDir)
+	moved, err := harness.Launch(harness.Options{Dir: dir}, t.TempDir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(moved.stop)
-	if moved.port == c.port {
+	t.Cleanup(moved.Stop)
+	if moved.Port == c.Port {
 		t.Log("the same port by chance: all else holds with it too")
 	}
-	must(t, moved.urls[2], request{path: "/api/v1/triggers", key: key.secret, address: a.address}, http.StatusOK)
-	for _, url := range moved.urls {
-		must(t, url, request{path: "/api/v1/auth/me", token: a.token}, http.StatusOK)
-		if got := must(t, url, request{path: "/.well-known/openid-configuration"}, http.StatusOK).field(t, "issuer"); got != moved.urls[0] {
-			t.Errorf("%s names the issuer %s, want %s", url, got, moved.urls[0])
+	harness.Must(t, moved.URLs[2], harness.Request{Path: "/api/v1/triggers", Key: key.Secret, Address: a.Address}, http.StatusOK)
+	for _, url := range moved.URLs {
+		harness.Must(t, url, harness.Request{Path: "/api/v1/auth/me", Token: a.Token}, http.StatusOK)
+		if got := harness.Must(t, url, harness.Request{Path: "/.well-known/openid-configuration"}, http.StatusOK).Field(t, "issuer"); got != moved.URLs[0] {
+			t.Errorf("%s names the issuer %s, want %s", url, got, moved.URLs[0])
 		}
 	}
-	must(t, moved.urls[0], request{method: "POST", path: "/api/v1/auth/login", address: newAddress(), body: map[string]any{"username": a.username, "password": a.password}}, http.StatusOK)
+	harness.Must(t, moved.URLs[0], harness.Request{Method: "POST", Path: "/api/v1/auth/login", Address: harness.NewAddress(), Body: map[string]any{"username": a.Username, "password": a.Password}}, http.StatusOK)
 
 	// The nodes do not outlive a dev that could not say goodbye.
-	pids = []int{moved.pid(t, 1), moved.pid(t, 2), moved.pid(t, 3)}
-	moved.cmd.Process.Kill()
-	<-moved.exited
-	eventually(t, readyWithin, "the nodes are gone", func() error {
+	pids = []int{moved.PID(t, 1), moved.PID(t, 2), moved.PID(t, 3)}
+	moved.Cmd.Process.Kill()
+	<-moved.Exited
+	harness.Eventually(t, harness.ReadyWithin, "the nodes are gone", func() error {
 		for _, pid := range pids {
 			if err := syscall.Kill(pid, 0); err == nil && !zombie(pid) {
 				return fmt.Errorf("process %d goes on", pid)
@@ -119,11 +120,11 @@ func TestDev_Life_Long(t *testing.T) {
 	})
 
 	// Where the kernel does not see to that, a node notices it by its standard input.
-	ctx, cancel := context.WithTimeout(t.Context(), 2*readyWithin)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*harness.ReadyWithin)
 	defer cancel()
-	alone := exec.CommandContext(ctx, binary, "node", "--config", filepath.Join(dir, "node1.toml"), "--with-parent")
-	var said lockedBuffer
-	alone.Env, alone.Stdout, alone.Stderr = cleanEnvironment(), &said, &said
+	alone := exec.CommandContext(ctx, harness.Binary(), "node", "--config", filepath.Join(dir, "node1.toml"), "--with-parent")
+	var said harness.LockedBuffer
+	alone.Env, alone.Stdout, alone.Stderr = harness.CleanEnvironment(), &said, &said
 	parent, err := alone.StdinPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -131,9 +132,9 @@ func TestDev_Life_Long(t *testing.T) {
 	if err := alone.Start(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, readyWithin, "the node answers", func() error {
-		res, err := send(moved.urls[0], request{path: "/livez"})
-		if err == nil && res.status != http.StatusOK {
+	harness.Eventually(t, harness.ReadyWithin, "the node answers", func() error {
+		res, err := harness.Send(moved.URLs[0], harness.Request{Path: "/livez"})
+		if err == nil && res.Status != http.StatusOK {
 			err = fmt.Errorf("got %v", res)
 		}
 		return err
@@ -158,33 +159,33 @@ func TestDev_OneNodeInATemporaryDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	tmp := t.TempDir()
-	c, err := startDev(options{port: port, variables: []string{"TMPDIR=" + tmp, "SLUICE_LIMITS__ANONYMOUS__LIMIT=3"}}, "--nodes", "1", "--port", strconv.Itoa(port))
+	c, err := harness.StartDev(harness.Options{Port: port, Variables: []string{"TMPDIR=" + tmp, "SLUICE_LIMITS__ANONYMOUS__LIMIT=3"}}, "--nodes", "1", "--port", strconv.Itoa(port))
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(c.stop)
+	t.Cleanup(c.Stop)
 	select {
-	case line := <-c.ready:
-		c.urls = strings.Fields(line)[1:]
-	case <-time.After(readyWithin):
-		t.Fatalf("not ready within %v: %s", readyWithin, c.stderr.String())
+	case line := <-c.Ready:
+		c.URLs = strings.Fields(line)[1:]
+	case <-time.After(harness.ReadyWithin):
+		t.Fatalf("not ready within %v: %s", harness.ReadyWithin, c.Stderr.String())
 	}
 	made, err := filepath.Glob(filepath.Join(tmp, "sluice-dev-*"))
 	if err != nil || len(made) != 1 {
 		t.Fatalf("temporary directories: %v, %v", made, err)
 	}
-	c.dir = made[0]
-	if _, err := os.Stat(filepath.Join(c.dir, "node1.pid")); err != nil {
+	c.Dir = made[0]
+	if _, err := os.Stat(filepath.Join(c.Dir, "node1.pid")); err != nil {
 		t.Error(err)
 	}
 	// The environment reaches the nodes.
-	res := must(t, c.urls[0], request{path: "/api/v1/triggers", address: newAddress()}, http.StatusOK)
-	if got := res.header.Get("X-RateLimit-Limit"); got != "3" {
+	res := harness.Must(t, c.URLs[0], harness.Request{Path: "/api/v1/triggers", Address: harness.NewAddress()}, http.StatusOK)
+	if got := res.Header.Get("X-RateLimit-Limit"); got != "3" {
 		t.Errorf("X-RateLimit-Limit %q, want 3 as the environment says", got)
 	}
-	c.stop()
-	if code := c.cmd.ProcessState.ExitCode(); code != 0 {
-		t.Errorf("exit code %d: %s", code, c.stderr.String())
+	c.Stop()
+	if code := c.Cmd.ProcessState.ExitCode(); code != 0 {
+		t.Errorf("exit code %d: %s", code, c.Stderr.String())
 	}
 	if left, _ := os.ReadDir(tmp); len(left) > 0 {
 		t.Errorf("left behind: %v", left)
@@ -233,15 +234,15 @@ func runDev(t *testing.T, args ...string) (output string, code int) {
 // runDevWith runs a dev that is expected to end by itself.
 func runDevWith(t *testing.T, variables []string, args ...string) (output string, code int) {
 	t.Helper()
-	c, err := startDev(options{variables: variables}, args...)
+	c, err := harness.StartDev(harness.Options{Variables: variables}, args...)
 	if err != nil {
 		t.Fatal(err)
 	}
 	select {
-	case <-c.exited:
-	case <-time.After(readyWithin):
-		c.stop()
+	case <-c.Exited:
+	case <-time.After(harness.ReadyWithin):
+		c.Stop()
 		t.Errorf("dev %v did not end by itself", args)
 	}
-	return c.stdout.String() + c.stderr.String(), c.cmd.ProcessState.ExitCode()
+	return c.Stdout.String() + c.Stderr.String(), c.Cmd.ProcessState.ExitCode()
 }

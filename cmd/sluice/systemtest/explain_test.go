@@ -10,15 +10,16 @@ import (
 	"testing"
 	"time"
 
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 	"sluice/node"
 )
 
 // limits runs `sluice limits` against a node, counted from 1, and wants it to succeed.
-func limits(t *testing.T, c *cluster, at int, args ...string) string {
+func limits(t *testing.T, c *harness.Cluster, at int, args ...string) string {
 	t.Helper()
-	cmd := exec.Command(binary, append(append([]string{"limits"}, args...), "--admin", nodeSetting(t, c, at, "admin"))...)
-	cmd.Env = cleanEnvironment()
+	cmd := exec.Command(harness.Binary(), append(append([]string{"limits"}, args...), "--admin", harness.NodeSetting(t, c, at, "admin"))...)
+	cmd.Env = harness.CleanEnvironment()
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	if err := cmd.Run(); err != nil {
@@ -28,7 +29,7 @@ func limits(t *testing.T, c *cluster, at int, args ...string) string {
 }
 
 // explained is one policy of `sluice limits explain --output json`.
-func explained(t *testing.T, c *cluster, at int, subject, policy string) node.PolicyExplained {
+func explained(t *testing.T, c *harness.Cluster, at int, subject, policy string) node.PolicyExplained {
 	t.Helper()
 	var out node.LimitsExplained
 	if err := json.Unmarshal([]byte(limits(t, c, at, "explain", subject, "--output", "json")), &out); err != nil {
@@ -36,7 +37,7 @@ func explained(t *testing.T, c *cluster, at int, subject, policy string) node.Po
 	}
 	for _, p := range out.Policies {
 		if p.Policy == policy {
-			if len(p.Nodes) != len(c.urls) || !p.Complete {
+			if len(p.Nodes) != len(c.URLs) || !p.Complete {
 				t.Fatalf("not all nodes answered: %+v", p)
 			}
 			return p
@@ -47,17 +48,17 @@ func explained(t *testing.T, c *cluster, at int, subject, policy string) node.Po
 }
 
 // pass sends count requests round the nodes and says how many each let through.
-func pass(t *testing.T, c *cluster, r request, count int) (each []int, all int) {
+func pass(t *testing.T, c *harness.Cluster, r harness.Request, count int) (each []int, all int) {
 	t.Helper()
-	each = make([]int, len(c.urls))
+	each = make([]int, len(c.URLs))
 	for i := range count {
-		res, err := send(c.urls[i%len(c.urls)], r)
+		res, err := harness.Send(c.URLs[i%len(c.URLs)], r)
 		if err != nil {
 			t.Fatal(err)
 		}
-		switch res.status {
+		switch res.Status {
 		case http.StatusOK:
-			each[i%len(c.urls)]++
+			each[i%len(c.URLs)]++
 			all++
 		case http.StatusTooManyRequests:
 		default:
@@ -73,14 +74,14 @@ func TestLimits_ExplainAndReset_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	const limit, window = 30, 20 * time.Second
-	c := sharedCluster(t)
-	a := register(t, c.urls[0])
-	res := must(t, c.urls[1], request{method: "POST", path: "/api/v1/api-keys", token: a.token, address: a.address, body: map[string]any{
-		"name": unique("key"), "organization_id": a.organization, "scopes": []string{"triggers:read"},
+	c := harness.SharedCluster(t)
+	a := harness.Register(t, c.URLs[0])
+	res := harness.Must(t, c.URLs[1], harness.Request{Method: "POST", Path: "/api/v1/api-keys", Token: a.Token, Address: a.Address, Body: map[string]any{
+		"name": harness.Unique("key"), "organization_id": a.Organization, "scopes": []string{"triggers:read"},
 		"environment": "test", "rate_limit": map[string]any{"limit": limit, "window_seconds": int(window / time.Second)},
 	}}, http.StatusCreated)
-	key := apiKey{id: res.field(t, "id"), secret: res.field(t, "key")}
-	r := request{path: "/api/v1/triggers", key: key.secret, address: a.address}
+	key := harness.APIKey{ID: res.Field(t, "id"), Secret: res.Field(t, "key")}
+	r := harness.Request{Path: "/api/v1/triggers", Key: key.Secret, Address: a.Address}
 	if left := time.Until(time.Now().Truncate(window).Add(window)); left < 12*time.Second {
 		<-time.After(left)
 	}
@@ -89,7 +90,7 @@ func TestLimits_ExplainAndReset_Long(t *testing.T) {
 	if _, all := pass(t, c, r, 3*limit); all != limit {
 		t.Fatalf("%d of %d passed", all, limit)
 	}
-	p := explained(t, c, 2, key.id, "api_key")
+	p := explained(t, c, 2, key.ID, "api_key")
 	var used, share node.Units
 	for _, n := range p.Nodes {
 		used, share = used+n.Used, share+n.Share
@@ -117,30 +118,30 @@ func TestLimits_ExplainAndReset_Long(t *testing.T) {
 	if p.NextPass == nil || p.NextPass.Before(began.Add(window)) {
 		t.Errorf("the next request passes at %v, says %+v", p.NextPass, p)
 	}
-	if other := explained(t, c, 3, key.secret, "api_key"); other.Bucket != p.Bucket || other.Used != p.Used {
+	if other := explained(t, c, 3, key.Secret, "api_key"); other.Bucket != p.Bucket || other.Used != p.Used {
 		t.Errorf("by its secret: %+v", other)
 	}
 	if other := explained(t, c, 1, p.Bucket, ""); other.Used != p.Used || other.Limit != limit {
 		t.Errorf("by its bucket: %+v", other)
 	}
-	text := limits(t, c, 1, "explain", key.id)
-	for _, want := range []string{"api_key " + key.id + " of " + a.organization, "policy api_key: 30 in 20s, sliding_window (the key's own limit)", "30 used, 0 left", "last refused"} {
+	text := limits(t, c, 1, "explain", key.ID)
+	for _, want := range []string{"api_key " + key.ID + " of " + a.Organization, "policy api_key: 30 in 20s, sliding_window (the key's own limit)", "30 used, 0 left", "last refused"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no %q in\n%s", want, text)
 		}
 	}
-	if strings.Contains(text, key.secret[8:]) {
+	if strings.Contains(text, key.Secret[8:]) {
 		t.Errorf("the key itself is in\n%s", text)
 	}
 
-	if text := limits(t, c, 3, "reset", key.id); !strings.Contains(text, "reset: api_key, 30 in 20s") {
+	if text := limits(t, c, 3, "reset", key.ID); !strings.Contains(text, "reset: api_key, 30 in 20s") {
 		t.Errorf("reset says\n%s", text)
 	}
 	each, all := pass(t, c, r, 3*limit)
 	if all != limit || each[0] == 0 || each[1] == 0 || each[2] == 0 {
 		t.Errorf("after the reset %d of %d passed, %v by node", all, limit, each)
 	}
-	p = explained(t, c, 2, key.id, "api_key")
+	p = explained(t, c, 2, key.ID, "api_key")
 	if p.Generation == 0 || p.Used != limit*1000 || p.NextPass == nil {
 		t.Fatalf("after the reset: %+v", p)
 	}
@@ -152,11 +153,11 @@ func TestLimits_ExplainAndReset_Long(t *testing.T) {
 	<-time.After(time.Until(p.NextPass.Add(-200 * time.Millisecond)))
 	for i := 0; ; i++ {
 		asked := time.Now()
-		res, err := send(c.urls[i%len(c.urls)], r)
+		res, err := harness.Send(c.URLs[i%len(c.URLs)], r)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if res.status == http.StatusOK {
+		if res.Status == http.StatusOK {
 			if time.Now().Before(*p.NextPass) {
 				t.Errorf("a request passed before %v", p.NextPass)
 			}
@@ -167,24 +168,24 @@ func TestLimits_ExplainAndReset_Long(t *testing.T) {
 		}
 	}
 
-	events := must(t, c.urls[0], request{path: "/api/v1/audit-logs?event=limit.reset&organization_id=" + a.organization, token: a.token, address: a.address}, http.StatusOK)
+	events := harness.Must(t, c.URLs[0], harness.Request{Path: "/api/v1/audit-logs?event=limit.reset&organization_id=" + a.Organization, Token: a.Token, Address: a.Address}, http.StatusOK)
 	var log struct {
 		Data []struct {
 			Actor, Subject struct{ Type, ID string }
 			Detail         map[string]string
 		}
 	}
-	if err := json.Unmarshal(events.body, &log); err != nil || len(log.Data) != 1 || log.Data[0].Actor.Type != "operator" || log.Data[0].Subject.ID != key.id || log.Data[0].Detail["policies"] != "api_key" {
+	if err := json.Unmarshal(events.Body, &log); err != nil || len(log.Data) != 1 || log.Data[0].Actor.Type != "operator" || log.Data[0].Subject.ID != key.ID || log.Data[0].Detail["policies"] != "api_key" {
 		t.Errorf("audit: %v, %v", err, events)
 	}
 }
 
 // TestLimits_AddressExplained looks at an address, by IPv4 and, as one network, by IPv6.
 func TestLimits_AddressExplained(t *testing.T) {
-	c := sharedCluster(t)
-	for _, address := range []string{newAddress(), fmt.Sprintf("2001:db8:%x::7", time.Now().UnixNano()&0xffff)} {
-		roomInMinute(t, windowRoom)
-		r := request{path: "/api/v1/triggers", address: address}
+	c := harness.SharedCluster(t)
+	for _, address := range []string{harness.NewAddress(), fmt.Sprintf("2001:db8:%x::7", time.Now().UnixNano()&0xffff)} {
+		harness.RoomInMinute(t, windowRoom)
+		r := harness.Request{Path: "/api/v1/triggers", Address: address}
 		if _, all := pass(t, c, r, 30); all != 10 {
 			t.Fatalf("%d of 10 passed", all)
 		}

@@ -16,17 +16,18 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
 // growing is a cluster whose nodes come and go, each with certificates of an authority of its own, under load.
 type growing struct {
-	*cluster
+	*harness.Cluster
 	t       *testing.T
-	account account
-	key     apiKey
-	limited request // of a limit of 100 in a long window
-	window  string  // chosen once: longWindow depends on the time, and a node with another window would count apart
+	account harness.Account
+	key     harness.APIKey
+	limited harness.Request // of a limit of 100 in a long window
+	window  string          // chosen once: longWindow depends on the time, and a node with another window would count apart
 
 	mu       sync.Mutex
 	serving  []int // nodes that a load balancer would send to
@@ -48,7 +49,7 @@ func (g *growing) files(node int, voter bool) {
 	}
 	entry := fmt.Sprintf("initial_members = [\"127.0.0.1:%d\"]", port+1)
 	if node > 1 {
-		entry = fmt.Sprintf("join = [%q]", nodeSetting(t, g.cluster, g.oldest(), "peer"))
+		entry = fmt.Sprintf("join = [%q]", harness.NodeSetting(t, g.Cluster, g.oldest(), "peer"))
 	}
 	text := fmt.Sprintf(`name = "node%[1]d"
 cluster = "growing"
@@ -93,10 +94,10 @@ window = %[9]q
 limit = 100000000
 window = %[9]q
 `, node, entry, port, port+1, port+2, port+3, voter, growthLimit, g.window)
-	if err := os.WriteFile(filepath.Join(g.dir, fmt.Sprintf("node%d.toml", node)), []byte(text), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(g.Dir, fmt.Sprintf("node%d.toml", node)), []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	g.urls = append(g.urls, fmt.Sprintf("http://127.0.0.1:%d", port))
+	g.URLs = append(g.URLs, fmt.Sprintf("http://127.0.0.1:%d", port))
 	g.certificate(node, "authority")
 	g.trust(node, "authority")
 }
@@ -111,8 +112,8 @@ func (g *growing) oldest() int {
 // run runs the program outside of any node and returns what it prints.
 func (g *growing) run(args ...string) string {
 	g.t.Helper()
-	cmd := exec.CommandContext(g.t.Context(), binary, args...)
-	cmd.Dir, cmd.Env = g.dir, cleanEnvironment()
+	cmd := exec.CommandContext(g.t.Context(), harness.Binary(), args...)
+	cmd.Dir, cmd.Env = g.Dir, harness.CleanEnvironment()
 	out, err := cmd.Output()
 	if err != nil {
 		g.t.Fatalf("sluice %v: %v\n%s", args, err, out)
@@ -123,7 +124,7 @@ func (g *growing) run(args ...string) string {
 // on asks a node that serves for a change of the cluster.
 func (g *growing) on(args ...string) string {
 	g.t.Helper()
-	stdout, stderr, err := g.command(g.t, g.oldest(), args...)
+	stdout, stderr, err := g.Command(g.t, g.oldest(), args...)
 	if err != nil {
 		g.t.Fatalf("sluice %v: %v\n%s%s", args, err, stdout, stderr)
 	}
@@ -133,7 +134,7 @@ func (g *growing) on(args ...string) string {
 // authority makes one, in a directory of its name.
 func (g *growing) authority(name string) {
 	g.t.Helper()
-	if err := os.Mkdir(filepath.Join(g.dir, name), 0o700); err != nil {
+	if err := os.Mkdir(filepath.Join(g.Dir, name), 0o700); err != nil {
 		g.t.Fatal(err)
 	}
 	g.run("cert", "new", "ca", "--cluster", "growing", "--out", name)
@@ -142,15 +143,15 @@ func (g *growing) authority(name string) {
 // certificate gives a node a certificate of an authority, in the place of the one that it has.
 func (g *growing) certificate(node int, authority string) {
 	g.t.Helper()
-	config := filepath.Join(g.dir, fmt.Sprintf("node%d.toml", node))
+	config := filepath.Join(g.Dir, fmt.Sprintf("node%d.toml", node))
 	fresh := g.t.TempDir()
-	g.run("cert", "new", "node", "--config", config, "--ca", filepath.Join(g.dir, authority), "--out", fresh)
-	dir := filepath.Join(g.dir, fmt.Sprintf("node%d-certificates", node))
+	g.run("cert", "new", "node", "--config", config, "--ca", filepath.Join(g.Dir, authority), "--out", fresh)
+	dir := filepath.Join(g.Dir, fmt.Sprintf("node%d-certificates", node))
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		g.t.Fatal(err)
 	}
 	for _, name := range []string{"peer.crt", "peer.key"} {
-		g.replace(filepath.Join(dir, name), read(g.t, filepath.Join(fresh, name)))
+		g.replace(filepath.Join(dir, name), harness.ReadFile(g.t, filepath.Join(fresh, name)))
 	}
 }
 
@@ -159,9 +160,9 @@ func (g *growing) trust(node int, authorities ...string) {
 	g.t.Helper()
 	var bundle []byte
 	for _, a := range authorities {
-		bundle = append(bundle, read(g.t, filepath.Join(g.dir, a, "peer-ca.crt"))...)
+		bundle = append(bundle, harness.ReadFile(g.t, filepath.Join(g.Dir, a, "peer-ca.crt"))...)
 	}
-	g.replace(filepath.Join(g.dir, fmt.Sprintf("node%d-certificates", node), "authorities.crt"), bundle)
+	g.replace(filepath.Join(g.Dir, fmt.Sprintf("node%d-certificates", node), "authorities.crt"), bundle)
 }
 
 // replace writes a file as a whole, as who renews certificates should.
@@ -175,22 +176,13 @@ func (g *growing) replace(path string, content []byte) {
 	}
 }
 
-func read(t *testing.T, path string) []byte {
-	t.Helper()
-	content, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return content
-}
-
 // add lets one more node join and waits until it serves.
 func (g *growing) add(voter bool) (node int) {
 	g.t.Helper()
-	node = len(g.urls) + 1
+	node = len(g.URLs) + 1
 	g.files(node, voter)
-	g.startNode(g.t, node)
-	g.waitReadyz(g.t, node, 3*readyWithin)
+	g.StartNode(g.t, node)
+	g.WaitReadyz(g.t, node, 3*harness.ReadyWithin)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.serving = append(g.serving, node)
@@ -205,9 +197,9 @@ func (g *growing) remove(node int) {
 	g.mu.Unlock()
 	g.on("cluster", "remove", fmt.Sprintf("node%d", node))
 	select {
-	case <-g.byHand[node].done:
-	case <-time.After(stopWithin):
-		g.t.Fatalf("node%d did not end within %v", node, stopWithin)
+	case <-g.ByHand[node].Done:
+	case <-time.After(harness.StopWithin):
+		g.t.Fatalf("node%d did not end within %v", node, harness.StopWithin)
 	}
 }
 
@@ -215,7 +207,7 @@ func (g *growing) remove(node int) {
 func (g *growing) pick(i int) string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.urls[g.serving[i%len(g.serving)]-1]
+	return g.URLs[g.serving[i%len(g.serving)]-1]
 }
 
 // load sends requests until ctx ends: reads have to pass, writes are noted, and a client asks for more than its limit.
@@ -235,17 +227,17 @@ func (g *growing) load(ctx context.Context) (wait func()) {
 			}
 		})
 	}
-	for _, r := range []request{
-		{path: "/api/v1/auth/verify", key: g.key.secret, address: g.account.address},
-		{path: "/api/v1/auth/verify", token: g.account.token, address: g.account.address},
+	for _, r := range []harness.Request{
+		{Path: "/api/v1/auth/verify", Key: g.key.Secret, Address: g.account.Address},
+		{Path: "/api/v1/auth/verify", Token: g.account.Token, Address: g.account.Address},
 	} {
 		every(5*time.Millisecond, func(i int) {
 			url := g.pick(i)
-			res, err := send(url, r)
+			res, err := harness.Send(url, r)
 			g.mu.Lock()
 			defer g.mu.Unlock()
 			g.reads++
-			if err == nil && res.status == http.StatusOK {
+			if err == nil && res.Status == http.StatusOK {
 				return
 			}
 			at := url + time.Now().Format(" 15:04:05")
@@ -257,10 +249,10 @@ func (g *growing) load(ctx context.Context) (wait func()) {
 	}
 	every(50*time.Millisecond, func(i int) {
 		// A write may fail while a leader goes; what was acknowledged is there in the end.
-		res, err := send(g.pick(i), request{method: "POST", path: "/api/v1/organizations", token: g.account.token, address: g.account.address, body: map[string]any{"name": unique("grown")}})
-		if err == nil && res.status == http.StatusCreated {
+		res, err := harness.Send(g.pick(i), harness.Request{Method: "POST", Path: "/api/v1/organizations", Token: g.account.Token, Address: g.account.Address, Body: map[string]any{"name": harness.Unique("grown")}})
+		if err == nil && res.Status == http.StatusCreated {
 			g.mu.Lock()
-			g.writes = append(g.writes, res.field(g.t, "id"))
+			g.writes = append(g.writes, res.Field(g.t, "id"))
 			g.mu.Unlock()
 		}
 	})
@@ -269,8 +261,8 @@ func (g *growing) load(ctx context.Context) (wait func()) {
 }
 
 func (g *growing) spend(i int) {
-	res, err := send(g.pick(i), g.limited)
-	if err == nil && res.status == http.StatusOK {
+	res, err := harness.Send(g.pick(i), g.limited)
+	if err == nil && res.Status == http.StatusOK {
 		g.mu.Lock()
 		g.admitted++
 		g.mu.Unlock()
@@ -280,8 +272,8 @@ func (g *growing) spend(i int) {
 // settled waits until the cluster has so many voters and others, all well.
 func (g *growing) settled(voters, others int) {
 	g.t.Helper()
-	eventually(g.t, 3*readyWithin, fmt.Sprintf("%d voters and %d others, nothing wrong", voters, others), func() error {
-		stdout, stderr, err := g.command(g.t, g.oldest(), "cluster", "status", "--output", "json")
+	harness.Eventually(g.t, 3*harness.ReadyWithin, fmt.Sprintf("%d voters and %d others, nothing wrong", voters, others), func() error {
+		stdout, stderr, err := g.Command(g.t, g.oldest(), "cluster", "status", "--output", "json")
 		if err != nil {
 			return fmt.Errorf("%w: %s%s", err, stdout, stderr)
 		}
@@ -322,20 +314,20 @@ func (g *growing) gossipKeys() (ids []string) {
 func TestGrow_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	g := &growing{cluster: &cluster{dir: t.TempDir(), cmd: &exec.Cmd{Env: cleanEnvironment()}}, t: t, window: longWindow(), failed: map[string]int{}}
+	g := &growing{Cluster: &harness.Cluster{Dir: t.TempDir(), Cmd: &exec.Cmd{Env: harness.CleanEnvironment()}}, t: t, window: harness.LongWindow(), failed: map[string]int{}}
 	for _, name := range []string{"cluster.secret", "key.secret"} {
-		g.replace(filepath.Join(g.dir, name), []byte(g.run("secret", "new")))
+		g.replace(filepath.Join(g.Dir, name), []byte(g.run("secret", "new")))
 	}
 	g.authority("authority")
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Log(g.logs())
+			t.Log(g.Logs())
 		}
 	})
 	g.add(true)
-	g.account = register(t, g.urls[0])
-	g.key = g.account.newKey(t, g.urls[0], 0, "triggers:read")
-	g.limited = request{path: "/api/v1/auth/verify", address: newAddress()}
+	g.account = harness.Register(t, g.URLs[0])
+	g.key = g.account.NewKey(t, g.URLs[0], 0, "triggers:read")
+	g.limited = harness.Request{Path: "/api/v1/auth/verify", Address: harness.NewAddress()}
 	ctx, stop := context.WithCancel(t.Context())
 	wait := g.load(ctx)
 	defer func() { stop(); wait() }()
@@ -382,7 +374,7 @@ func TestGrow_Long(t *testing.T) {
 	} {
 		for _, node := range nodes {
 			step(node)
-			if err := g.byHand[node].cmd.Process.Signal(syscall.SIGHUP); err != nil {
+			if err := g.ByHand[node].Cmd.Process.Signal(syscall.SIGHUP); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -398,7 +390,7 @@ func TestGrow_Long(t *testing.T) {
 	stop()
 	wait()
 	for i := range growthLimit - g.admitted + 10 {
-		if passes(t, g.pick(i), g.limited) {
+		if harness.Passes(t, g.pick(i), g.limited) {
 			g.admitted++
 		}
 	}
@@ -406,7 +398,7 @@ func TestGrow_Long(t *testing.T) {
 		t.Errorf("%d admitted of %d", g.admitted, growthLimit)
 	}
 	for i, id := range g.writes {
-		must(t, g.pick(i), request{path: "/api/v1/organizations/" + id, token: g.account.token, address: g.account.address}, http.StatusOK)
+		harness.Must(t, g.pick(i), harness.Request{Path: "/api/v1/organizations/" + id, Token: g.account.Token, Address: g.account.Address}, http.StatusOK)
 	}
 	for at, n := range g.failed {
 		t.Errorf("%d reads failed at %s", n, at)

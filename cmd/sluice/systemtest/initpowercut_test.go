@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
@@ -33,28 +34,28 @@ func TestInit_PowerCut_Long(t *testing.T) {
 				delay, variables = *restoreAfter, append(variables, fmt.Sprint("SLUICE_RESTORE_SHARES_AFTER=", *restoreAfter))
 			}
 			within := delay + 30*time.Second
-			c := control{startInitCluster(t, tt.nodes, variables...), t}
-			newCall := func() request {
-				return request{method: "GET", path: "/orders", key: strings.TrimSpace(c.operate(t, 1, "key", "create", unique("key")))}
+			c := harness.Control{Cluster: harness.StartInitCluster(t, tt.nodes, variables...), T: t}
+			newCall := func() harness.Request {
+				return harness.Request{Method: "GET", Path: "/orders", Key: strings.TrimSpace(c.Operate(t, 1, "key", "create", harness.Unique("key")))}
 			}
 			call := newCall()
-			must(t, c.urls[0], call, http.StatusOK)
+			harness.Must(t, c.URLs[0], call, http.StatusOK)
 
 			cut := time.Now()
-			c.cutPower(tt.cut...)
-			c.start(tt.cut...)
-			eventually(t, time.Until(cut.Add(within)), "the client passes, and the status is clean and names the excess", func() error {
-				res, err := send(c.urls[0], call)
+			c.CutPower(tt.cut...)
+			c.Start(tt.cut...)
+			harness.Eventually(t, time.Until(cut.Add(within)), "the client passes, and the status is clean and names the excess", func() error {
+				res, err := harness.Send(c.URLs[0], call)
 				if err != nil {
 					return err
 				}
-				if wait, _ := strconv.Atoi(res.header.Get("Retry-After")); float64(wait) > within.Seconds() {
+				if wait, _ := strconv.Atoi(res.Header.Get("Retry-After")); float64(wait) > within.Seconds() {
 					t.Fatalf("Retry-After is %d, want at most %v: %v", wait, within, res)
 				}
-				if res.status != http.StatusOK {
+				if res.Status != http.StatusOK {
 					return fmt.Errorf("the client gets %v, want 200", res)
 				}
-				status, _, err := c.command(t, 1, "cluster", "status")
+				status, _, err := c.Command(t, 1, "cluster", "status")
 				// If the nodes start far apart, each is restored by itself, and the rounded parts add up to a little more.
 				excess := regexp.MustCompile(fmt.Sprintf(`warning: lost shares were last restored .* by up to %d\d %%`, tt.percent/10))
 				if err != nil || !excess.MatchString(status) {
@@ -65,7 +66,7 @@ func TestInit_PowerCut_Long(t *testing.T) {
 			t.Logf("the shares are back %v after the power cut", time.Since(cut).Round(time.Second))
 
 			previous := cut
-			lines := strings.Split(strings.TrimSpace(c.operate(t, 1, "audit", "--event", "limit.restored", "--output", "json")), "\n")
+			lines := strings.Split(strings.TrimSpace(c.Operate(t, 1, "audit", "--event", "limit.restored", "--output", "json")), "\n")
 			for i := range lines {
 				line := lines[len(lines)-1-i] // the oldest first
 				var event struct {
@@ -90,7 +91,7 @@ func TestInit_PowerCut_Long(t *testing.T) {
 
 			call, passed := newCall(), 0
 			for i := range limit + 100 {
-				if res, err := send(c.urls[i%tt.nodes], call); err == nil && res.status == http.StatusOK {
+				if res, err := harness.Send(c.URLs[i%tt.nodes], call); err == nil && res.Status == http.StatusOK {
 					passed++
 				}
 			}

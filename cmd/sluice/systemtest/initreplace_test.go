@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
@@ -20,7 +21,7 @@ const hourlyLimit = 300
 
 // initFleet is a cluster of `sluice init` behind a load balancer, whose machines are replaced without a command of Sluice.
 type initFleet struct {
-	*cluster
+	*harness.Cluster
 	t       *testing.T
 	folders map[int]string
 
@@ -35,8 +36,8 @@ func (f *initFleet) pass(key string) error {
 	defer f.mu.Unlock()
 	f.turn++
 	node := f.serving[f.turn%len(f.serving)]
-	res, err := send(f.urls[node-1], request{path: "/orders", key: key})
-	if err == nil && res.status != http.StatusOK {
+	res, err := harness.Send(f.URLs[node-1], harness.Request{Path: "/orders", Key: key})
+	if err == nil && res.Status != http.StatusOK {
 		err = fmt.Errorf("node%d answers %v", node, res)
 	}
 	return err
@@ -54,13 +55,13 @@ func (f *initFleet) wantPass(when, key string, count int) {
 }
 
 func (f *initFleet) newKey(node int) string {
-	return strings.TrimSpace(f.operate(f.t, node, "key", "create", unique("key")))
+	return strings.TrimSpace(f.Operate(f.t, node, "key", "create", harness.Unique("key")))
 }
 
 // enter puts a node into service once it is ready.
 func (f *initFleet) enter(node int) {
 	f.t.Helper()
-	f.waitReadyz(f.t, node, 6*readyWithin)
+	f.WaitReadyz(f.t, node, 6*harness.ReadyWithin)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.serving = append(f.serving, node)
@@ -68,28 +69,28 @@ func (f *initFleet) enter(node int) {
 
 // add starts a machine with a copy of the first node's files. Only its name and its listeners differ.
 func (f *initFleet) add() (node int) {
-	node = len(f.urls) + 1
-	first, err := os.Readlink(filepath.Join(f.dir, "node1.toml"))
+	node = len(f.URLs) + 1
+	first, err := os.Readlink(filepath.Join(f.Dir, "node1.toml"))
 	if err != nil {
 		f.t.Fatal(err)
 	}
 	edits := []string{`"node1"`, fmt.Sprintf(`"node%d"`, node)}
-	peer := f.initPeerPort(node)
-	for table, port := range map[string]int{"http": f.port + node - 1, "peer": peer, "gossip": peer + 1, "admin": peer + 2} {
-		edits = append(edits, fmt.Sprintf("listen = %q", nodeSetting(f.t, f.cluster, 1, table)), fmt.Sprintf("listen = %q", loopbackAt(port)))
+	peer := f.InitPeerPort(node)
+	for table, port := range map[string]int{"http": f.Port + node - 1, "peer": peer, "gossip": peer + 1, "admin": peer + 2} {
+		edits = append(edits, fmt.Sprintf("listen = %q", harness.NodeSetting(f.t, f.Cluster, 1, table)), fmt.Sprintf("listen = %q", harness.LoopbackAt(port)))
 	}
-	folder := filepath.Join(f.dir, fmt.Sprint("machine", node))
+	folder := filepath.Join(f.Dir, fmt.Sprint("machine", node))
 	if err := os.Mkdir(folder, 0o700); err != nil {
 		f.t.Fatal(err)
 	}
 	for _, name := range []string{"node.toml", "cluster.secret", "key.secret"} {
-		text := strings.NewReplacer(edits...).Replace(string(read(f.t, filepath.Join(filepath.Dir(first), name))))
+		text := strings.NewReplacer(edits...).Replace(string(harness.ReadFile(f.t, filepath.Join(filepath.Dir(first), name))))
 		if err := os.WriteFile(filepath.Join(folder, name), []byte(text), 0o600); err != nil {
 			f.t.Fatal(err)
 		}
 	}
 	f.folders[node] = folder
-	f.startFolder(f.t, folder)
+	f.StartFolder(f.t, folder)
 	f.enter(node)
 	return node
 }
@@ -105,9 +106,9 @@ func (f *initFleet) withdraw(node int) {
 func (f *initFleet) retire(node int, signal syscall.Signal) {
 	f.t.Helper()
 	f.withdraw(node)
-	f.signalNodes(f.t, signal, node)
+	f.SignalNodes(f.t, signal, node)
 	select {
-	case <-f.byHand[node].done:
+	case <-f.ByHand[node].Done:
 	case <-time.After(45 * time.Second): // as the manual allows without slow answers
 		f.t.Fatalf("node%d does not stop", node)
 	}
@@ -120,7 +121,7 @@ func (f *initFleet) rebuild(node int, signal syscall.Signal) {
 	if err := os.RemoveAll(filepath.Join(f.folders[node], "data")); err != nil {
 		f.t.Fatal(err)
 	}
-	f.startNode(f.t, node)
+	f.StartNode(f.t, node)
 	f.enter(node)
 }
 
@@ -134,9 +135,9 @@ func TestInit_ReplaceAndRebuild_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	const half = hourlyLimit / 2
-	c := startInitCluster(t, 3, fmt.Sprint("SLUICE_LIMITS__API_KEY__LIMIT=", hourlyLimit),
+	c := harness.StartInitCluster(t, 3, fmt.Sprint("SLUICE_LIMITS__API_KEY__LIMIT=", hourlyLimit),
 		"SLUICE_LIMITS__API_KEY__WINDOW=1h", sharesStayLost)
-	f := &initFleet{cluster: c, t: t, folders: map[int]string{}, serving: []int{1, 2, 3}}
+	f := &initFleet{Cluster: c, t: t, folders: map[int]string{}, serving: []int{1, 2, 3}}
 	steady, exact := f.newKey(1), f.newKey(1)
 	f.wantPass("at first", exact, 100)
 
@@ -169,8 +170,8 @@ func TestInit_ReplaceAndRebuild_Long(t *testing.T) {
 	for node, signal := range map[int]syscall.Signal{4: syscall.SIGTERM, 5: syscall.SIGKILL} {
 		f.rebuild(node, signal)
 		f.wantPass(fmt.Sprintf("after node%d was %v and rebuilt", node, signal), f.newKey(6), half)
-		f.waitStatus(t, 6, "`sluice limits restore --remove-dead --yes`")
-		if out := f.operate(t, 6, "limits", "restore", "--remove-dead", "--yes"); !strings.Contains(out, "The lost shares are restored") {
+		waitStatus(t, f.Cluster, 6, "`sluice limits restore --remove-dead --yes`")
+		if out := f.Operate(t, 6, "limits", "restore", "--remove-dead", "--yes"); !strings.Contains(out, "The lost shares are restored") {
 			t.Errorf("the restore prints %q, want restored shares", out)
 		}
 		f.wantPass("after the restore", f.newKey(6), hourlyLimit)

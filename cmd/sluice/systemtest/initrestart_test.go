@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 	"sluice/node/adminapi"
-	"sluice/node/nodetest"
 )
 
 // The rate of TestInit_RestartsAfterAnOutage_Long.
@@ -80,29 +80,29 @@ func TestInit_RestartsAfterAnOutage_Long(t *testing.T) {
 		"killed": func(f *initFleet) int {
 			f.retire(3, syscall.SIGKILL)
 			f.waitRoster(2)
-			f.startNode(f.t, 3)
+			f.StartNode(f.t, 3)
 			f.enter(3)
 			return 0
 		},
 		"paused": func(f *initFleet) int {
 			f.withdraw(3)
-			if err := sluicetest.Pause(f.byHand[3].cmd.Process.Pid); err != nil {
+			if err := sluicetest.Pause(f.ByHand[3].Cmd.Process.Pid); err != nil {
 				f.t.Fatal(err)
 			}
 			f.waitRoster(2)
-			f.signalNodes(f.t, syscall.SIGCONT, 3)
+			f.SignalNodes(f.t, syscall.SIGCONT, 3)
 			f.enter(3)
 			return 0
 		},
 		"replaced": func(f *initFleet) int {
 			f.retire(3, syscall.SIGKILL)
 			f.waitRoster(2)
-			f.operate(f.t, 1, "cluster", "remove", "node3")
+			f.Operate(f.t, 1, "cluster", "remove", "node3")
 			f.add()
 			var restored struct {
 				MaxPercent int `json:"max_percent"`
 			}
-			out := f.operate(f.t, 1, "limits", "restore", "--yes", "--output", "json")
+			out := f.Operate(f.t, 1, "limits", "restore", "--yes", "--output", "json")
 			if err := json.Unmarshal([]byte(out), &restored); err != nil || restored.MaxPercent != 34 {
 				f.t.Fatalf("the restore prints %q, want a max_percent of 34", out)
 			}
@@ -120,8 +120,8 @@ func TestInit_RestartsAfterAnOutage_Long(t *testing.T) {
 func (f *initFleet) waitRoster(nodes int) {
 	f.t.Helper()
 	var status struct{ Roster adminapi.RosterStatus }
-	nodetest.WaitFor(f.t, fmt.Sprintf("a new roster of %d nodes", nodes), func() error {
-		stdout, stderr, _ := f.command(f.t, 1, "cluster", "status", "--output", "json") // it exits with an error while a node is away
+	harness.Eventually(f.t, harness.GiveUpAfter, fmt.Sprintf("a new roster of %d nodes", nodes), func() error {
+		stdout, stderr, _ := f.Command(f.t, 1, "cluster", "status", "--output", "json") // it exits with an error while a node is away
 		if err := json.Unmarshal([]byte(stdout), &status); err != nil {
 			return fmt.Errorf("%w: %s%s", err, stdout, stderr)
 		}
@@ -134,9 +134,9 @@ func (f *initFleet) waitRoster(nodes int) {
 }
 
 func restartAfter(t *testing.T, outage func(f *initFleet) (percent int)) {
-	c := startInitCluster(t, 3, "SLUICE_LIMITS__DEAD_AFTER=2s", sharesStayLost,
+	c := harness.StartInitCluster(t, 3, "SLUICE_LIMITS__DEAD_AFTER=2s", sharesStayLost,
 		fmt.Sprint("SLUICE_LIMITS__API_KEY__LIMIT=", outageLimit), fmt.Sprint("SLUICE_LIMITS__API_KEY__WINDOW=", outageWindow))
-	f := &initFleet{cluster: c, t: t, folders: map[int]string{}, serving: []int{1, 2, 3}}
+	f := &initFleet{Cluster: c, t: t, folders: map[int]string{}, serving: []int{1, 2, 3}}
 	steady, greedy := &pacedClient{fleet: f, key: f.newKey(1)}, &pacedClient{fleet: f, key: f.newKey(1)}
 	ctx, stop := context.WithCancel(t.Context())
 	var load sync.WaitGroup
@@ -149,7 +149,7 @@ func restartAfter(t *testing.T, outage func(f *initFleet) (percent int)) {
 	f.waitRoster(3)
 	for _, node := range slices.Clone(f.serving) {
 		f.retire(node, syscall.SIGTERM)
-		f.startNode(t, node)
+		f.StartNode(t, node)
 		f.enter(node)
 	}
 	stop()

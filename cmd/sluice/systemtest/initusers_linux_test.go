@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
@@ -20,8 +21,8 @@ func TestInit_OtherUnixUsers_Long(t *testing.T) {
 	}
 	t.Parallel()
 	const root, owner, stranger = 0, 61000, 65534
-	curl := needProgram(t, "curl")
-	c := newInitCluster(t)
+	curl := harness.NeedProgram(t, "curl")
+	c := harness.NewInitCluster(t)
 	dir, program := programForAllUsers(t)
 	as := func(uid uint32, name string, args ...string) *exec.Cmd {
 		cmd := exec.CommandContext(t.Context(), name, args...)
@@ -38,8 +39,8 @@ func TestInit_OtherUnixUsers_Long(t *testing.T) {
 		return string(out)
 	}
 
-	peer, admin := loopbackAt(c.initPeerPort(1)), loopbackAt(c.initPeerPort(1)+2)
-	output(as(owner, program, "init", "--dir", "nodes", "--listen", loopbackAt(c.port), "--nodes", peer))
+	peer, admin := harness.LoopbackAt(c.InitPeerPort(1)), harness.LoopbackAt(c.InitPeerPort(1)+2)
+	output(as(owner, program, "init", "--dir", "nodes", "--listen", harness.LoopbackAt(c.Port), "--nodes", peer))
 	node := as(owner, program, "node", "--config", filepath.Join("nodes", strings.ReplaceAll(peer, ":", "_"), "node.toml"))
 	if err := node.Start(); err != nil {
 		t.Fatal(err)
@@ -75,7 +76,7 @@ func programForAllUsers(t *testing.T) (dir, program string) {
 	dir = t.TempDir()
 	program = filepath.Join(dir, "sluice")
 	// If this process wrote the copy, another test's child could inherit the open file, and the copy would be busy.
-	if out, err := exec.Command("install", "-m", "755", binary, program).CombinedOutput(); err != nil {
+	if out, err := exec.Command("install", "-m", "755", harness.Binary(), program).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	for path, mode := range map[string]os.FileMode{filepath.Dir(dir): 0o711, dir: 0o777 | os.ModeSticky} {

@@ -13,11 +13,12 @@ import (
 	"testing"
 	"time"
 
-	authv3 "github.com/envoyproxy/go-control-plane/envoy/service/auth/v3"
+	"github.com/envoyproxy/go-control-plane/envoy/service/auth/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
 	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
@@ -41,7 +42,7 @@ func (c *issuersCluster) ask(n *node.Node, way, token string) (int, http.Header)
 	for name, value := range sent {
 		req.Header.Set(name, value)
 	}
-	resp, err := plainClient.Do(req)
+	resp, err := harness.PlainClient.Do(req)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -62,7 +63,7 @@ func (c *issuersCluster) askGRPC(n *node.Node, sent map[string]string) (int, htt
 		c.t.Cleanup(func() { conn.Close() })
 		c.authz[n] = authv3.NewAuthorizationClient(conn)
 	}
-	ctx, cancel := context.WithTimeout(c.t.Context(), nodetest.Timeout)
+	ctx, cancel := context.WithTimeout(c.t.Context(), harness.GiveUpAfter)
 	defer cancel()
 	resp, err := c.authz[n].Check(ctx, &authv3.CheckRequest{Attributes: &authv3.AttributeContext{Request: &authv3.AttributeContext_Request{
 		Http: &authv3.AttributeContext_HttpRequest{Method: "POST", Host: "a", Path: "/events", Headers: sent},
@@ -103,14 +104,14 @@ func (c *issuersCluster) everywhere(token string, status int, by *issuertest.Iss
 
 func (c *issuersCluster) await(what, token string, status int, by *issuertest.Issuer) {
 	c.t.Helper()
-	eventually(c.t, nodetest.Timeout, what, func() error { return c.everywhere(token, status, by) })
+	harness.Eventually(c.t, harness.GiveUpAfter, what, func() error { return c.everywhere(token, status, by) })
 }
 
 // command runs the program against the second node.
 func (c *issuersCluster) command(stdin string, code int, says string, args ...string) {
 	c.t.Helper()
-	cmd := exec.Command(binary, append(args, "--admin", c.Members[1].Node.AdminAddr().String())...)
-	cmd.Env, cmd.Stdin = cleanEnvironment(), strings.NewReader(stdin)
+	cmd := exec.Command(harness.Binary(), append(args, "--admin", c.Members[1].Node.AdminAddr().String())...)
+	cmd.Env, cmd.Stdin = harness.CleanEnvironment(), strings.NewReader(stdin)
 	if out, err := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != code || !strings.Contains(string(out), says) {
 		c.t.Fatalf("sluice %v: %v\n%s\nwant code %d and %q", args, err, out, code, says)
 	}

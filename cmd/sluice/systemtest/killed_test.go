@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"sluice/cmd/sluice/systemtest/internal/harness"
 )
 
 // TestKilledRun_LeavesNoNode kills a test program that runs a cluster, and finds none of its processes after that.
@@ -17,12 +19,12 @@ func TestKilledRun_LeavesNoNode(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	run := exec.Command(os.Args[0], "-test.run", "^TestDrain$")
-	run.Env = append(os.Environ(), builtBinary+"="+binary, "TMPDIR="+dir)
+	run.Env = append(os.Environ(), harness.BuiltBinary+"="+harness.Binary(), "TMPDIR="+dir)
 	if err := run.Start(); err != nil {
 		t.Fatal(err)
 	}
 	var pids []int
-	eventually(t, readyWithin, "three nodes run", func() error {
+	harness.Eventually(t, harness.ReadyWithin, "three nodes run", func() error {
 		pids = nil
 		files, err := filepath.Glob(filepath.Join(dir, "*", "*", "node*.pid"))
 		for _, file := range files {
@@ -38,7 +40,7 @@ func TestKilledRun_LeavesNoNode(t *testing.T) {
 	})
 	run.Process.Kill()
 	run.Process.Wait()
-	eventually(t, readyWithin, "the nodes are gone", func() error {
+	harness.Eventually(t, harness.ReadyWithin, "the nodes are gone", func() error {
 		for _, pid := range pids {
 			if err := syscall.Kill(pid, 0); err == nil && !zombie(pid) {
 				return fmt.Errorf("process %d goes on", pid)

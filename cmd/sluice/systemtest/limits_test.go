@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
-	"sluice/node/nodetest"
 )
 
 // Spreads of requests over nodes.
@@ -29,7 +29,7 @@ const (
 )
 
 func TestLimit_KeyIsNeverExceeded(t *testing.T) {
-	attackKey(t, nodetest.Stall)
+	attackKey(t, longtest.Stall)
 }
 
 // The same without room for a stall.
@@ -39,22 +39,22 @@ func TestLimit_KeyIsNeverExceeded_Long(t *testing.T) {
 }
 
 func attackKey(t *testing.T, stall time.Duration) {
-	c := sharedCluster(t)
+	c := harness.SharedCluster(t)
 	for _, spread := range spreads {
 		t.Run(spread.name, func(t *testing.T) {
-			a := register(t, c.urls[0])
-			key := a.newKey(t, c.urls[1], 0, "triggers:read")
-			attack(t, c, request{path: "/api/v1/triggers", key: key.secret, address: a.address}, spread.pick, 100, 99, stall)
+			a := harness.Register(t, c.URLs[0])
+			key := a.NewKey(t, c.URLs[1], 0, "triggers:read")
+			attack(t, c, harness.Request{Path: "/api/v1/triggers", Key: key.Secret, Address: a.Address}, spread.pick, 100, 99, stall)
 		})
 	}
 }
 
 func TestLimit_AddressIsNeverExceeded_Long(t *testing.T) {
 	longtest.Skip(t)
-	c := sharedCluster(t)
+	c := harness.SharedCluster(t)
 	for _, spread := range spreads {
 		t.Run(spread.name, func(t *testing.T) {
-			attack(t, c, request{path: "/api/v1/triggers", address: newAddress()}, spread.pick, 10, 10, 0)
+			attack(t, c, harness.Request{Path: "/api/v1/triggers", Address: harness.NewAddress()}, spread.pick, 10, 10, 0)
 		})
 	}
 }
@@ -66,13 +66,13 @@ type tally struct {
 	problem  error
 }
 
-func (c *tally) add(res response, err error) {
+func (c *tally) add(res harness.Response, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err == nil {
-		c.statuses[res.status]++
-		err = checkLimitHeaders(res)
-		if res.status != http.StatusOK && res.status != http.StatusTooManyRequests {
+		c.statuses[res.Status]++
+		err = harness.CheckLimitHeaders(res)
+		if res.Status != http.StatusOK && res.Status != http.StatusTooManyRequests {
 			err = fmt.Errorf("got %v", res)
 		}
 	}
@@ -89,9 +89,9 @@ func (c *tally) admitted() int {
 
 // attack sends the crowd and then asks for a second more: never more than limit may pass in the window, and at least
 // least must in the end. While fewer have passed, it asks for up to stall longer.
-func attack(t *testing.T, c *cluster, r request, pick func(i, nodes int) int, limit, least int, stall time.Duration) {
+func attack(t *testing.T, c *harness.Cluster, r harness.Request, pick func(i, nodes int) int, limit, least int, stall time.Duration) {
 	t.Helper()
-	roomInMinute(t, windowRoom)
+	harness.RoomInMinute(t, windowRoom)
 	window := time.Now().Truncate(time.Minute)
 	count := &tally{statuses: make(map[int]int)}
 	next := make(chan int, crowd)
@@ -103,7 +103,7 @@ func attack(t *testing.T, c *cluster, r request, pick func(i, nodes int) int, li
 	for range concurrency {
 		all.Go(func() {
 			for i := range next {
-				count.add(send(c.urls[pick(i, len(c.urls))], r))
+				count.add(harness.Send(c.URLs[pick(i, len(c.URLs))], r))
 			}
 		})
 	}
@@ -113,7 +113,7 @@ func attack(t *testing.T, c *cluster, r request, pick func(i, nodes int) int, li
 	more := time.Now().Add(time.Second)
 	catchingUp := func() bool { return count.admitted() < least && time.Since(more) < stall }
 	for i := 0; time.Now().Before(more) || catchingUp(); i++ {
-		count.add(send(c.urls[i%len(c.urls)], r))
+		count.add(harness.Send(c.URLs[i%len(c.URLs)], r))
 	}
 	got := count.admitted()
 	t.Logf("%d at once in %v, %d after a second more; answers by status: %v", atOnce, took.Round(time.Millisecond), got, count.statuses)
@@ -131,23 +131,23 @@ func attack(t *testing.T, c *cluster, r request, pick func(i, nodes int) int, li
 // TestLimit_SlidesOut_Long spends a limit on one node. The other nodes admit nothing for 15 sixteenths of the window, and then all of it.
 func TestLimit_SlidesOut_Long(t *testing.T) {
 	longtest.Skip(t)
-	c := sharedCluster(t)
+	c := harness.SharedCluster(t)
 	t.Parallel() // what follows mostly waits
 	const limit = 100
-	a := register(t, c.urls[0])
-	key := a.newKey(t, c.urls[0], 0, "triggers:read")
-	r := request{path: "/api/v1/triggers", key: key.secret, address: a.address}
+	a := harness.Register(t, c.URLs[0])
+	key := a.NewKey(t, c.URLs[0], 0, "triggers:read")
+	r := harness.Request{Path: "/api/v1/triggers", Key: key.Secret, Address: a.Address}
 	count := &tally{statuses: make(map[int]int)}
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	begun := time.Now()
 	for i := 0; count.admitted() < 2*limit; i++ {
 		<-tick.C
-		url := c.urls[0]
+		url := c.URLs[0]
 		if count.admitted() >= limit {
-			url = c.urls[1+i%2]
+			url = c.URLs[1+i%2]
 		}
-		count.add(send(url, r))
+		count.add(harness.Send(url, r))
 		switch took := time.Since(begun); {
 		case count.problem != nil:
 			t.Fatal(count.problem)

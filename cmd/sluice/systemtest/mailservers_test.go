@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
@@ -42,29 +43,29 @@ postlog unix-dgram n - n - 1 postlogd
 
 // startPostfix runs a private instance, and returns its address and its certificate's file.
 func startPostfix(t *testing.T) (address, certificate string) {
-	master := needProgram(t, "/usr/lib/postfix/sbin/master")
+	master := harness.NeedProgram(t, "/usr/lib/postfix/sbin/master")
 	if os.Geteuid() != 0 {
 		t.Skip("only root can start Postfix")
 	}
 	state := t.TempDir()
-	selfSigned(t, state)
+	harness.SelfSigned(t, state)
 	prepare := exec.Command("sh", "-ec", "chmod 755 .. .; install -d queue/pid; install -d -o postfix data queue/incoming queue/private queue/public")
 	prepare.Dir = state
 	if out, err := prepare.CombinedOutput(); err != nil {
 		t.Fatalf("create the directories: %v: %s", err, out)
 	}
 	files := map[string]string{"main.cf": fmt.Sprintf(postfixMain, state), "master.cf": postfixMaster}
-	url := runProxy(t, proxyConfig{example: "main.cf", beside: []string{"master.cf"}, texts: files}, func(dir, _ string) *exec.Cmd {
+	url := harness.RunProxy(t, harness.ProxyConfig{Example: "main.cf", Beside: []string{"master.cf"}, Texts: files}, func(dir, _ string) *exec.Cmd {
 		cmd := exec.Command(master, "-c", dir, "-d", "-s")
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // the master stops its children by signalling its group
 		return cmd
 	})
-	return waitListening(t, url), filepath.Join(state, "tls.crt")
+	return harness.WaitListening(t, url), filepath.Join(state, "tls.crt")
 }
 
 // startMailingNode starts a node from `sluice init` that must use TLS for its mail.
-func startMailingNode(t *testing.T, url, certificate string, variables ...string) readersNode {
-	return startReadersNode(t, append(variables, "SLUICE_MAIL__URL="+url, "SLUICE_MAIL__CA_FILE="+certificate,
+func startMailingNode(t *testing.T, url, certificate string, variables ...string) harness.ReadersNode {
+	return harness.StartReadersNode(t, append(variables, "SLUICE_MAIL__URL="+url, "SLUICE_MAIL__CA_FILE="+certificate,
 		"SLUICE_MAIL__FROM=accounts@example.com", "SLUICE_MAIL__LINK=https://app.example.com/")...)
 }
 
@@ -72,10 +73,10 @@ func TestMailServers_Postfix_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	address, certificate := startPostfix(t)
-	startMailingNode(t, "smtp://"+address, certificate).follow(t, []shownCommand{
-		{t.Name(), "sluice mail test you@example.com\n", "… accepted the mail: 250 2.0.0 Ok: queued as …"},
-		{t.Name(), "sluice mail test jörg@example.com\n", "… accepted the mail: 250 2.0.0 Ok: queued as …"},
-		{t.Name(), "sluice mail test you@other.test # exits with 1\n", "… name the recipient: the server replied 554 5.7.1 …"},
+	startMailingNode(t, "smtp://"+address, certificate).Follow(t, []harness.ShownCommand{
+		{Place: t.Name(), Command: "sluice mail test you@example.com\n", Output: "… accepted the mail: 250 2.0.0 Ok: queued as …"},
+		{Place: t.Name(), Command: "sluice mail test jörg@example.com\n", Output: "… accepted the mail: 250 2.0.0 Ok: queued as …"},
+		{Place: t.Name(), Command: "sluice mail test you@other.test # exits with 1\n", Output: "… name the recipient: the server replied 554 5.7.1 …"},
 	})
 }
 
@@ -99,12 +100,12 @@ signal.pause()
 func TestMailServers_Aiosmtpd_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	python := filepath.Join(filepath.Dir(needProgram(t, "aiosmtpd")), "python3") // the one that has the module
+	python := filepath.Join(filepath.Dir(harness.NeedProgram(t, "aiosmtpd")), "python3") // the one that has the module
 	dir := t.TempDir()
-	selfSigned(t, dir)
+	harness.SelfSigned(t, dir)
 	password := filepath.Join(dir, "password")
-	writeExample(t, password, "pass word\n")
-	address := startServer(t, fmt.Sprintf(aiosmtpdServer, dir), python)
+	harness.WriteExample(t, password, "pass word\n")
+	address := harness.StartServer(t, fmt.Sprintf(aiosmtpdServer, dir), python)
 	n := startMailingNode(t, "smtp://CORP%5Crobot@"+address, filepath.Join(dir, "tls.crt"), "SLUICE_MAIL__PASSWORD_FILE="+password)
-	n.follow(t, []shownCommand{{t.Name(), "sluice mail test you@example.com\n", "… accepted the mail: 250 OK"}})
+	n.Follow(t, []harness.ShownCommand{{Place: t.Name(), Command: "sluice mail test you@example.com\n", Output: "… accepted the mail: 250 OK"}})
 }

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 	"sluice/node/secret"
 )
@@ -46,41 +47,41 @@ func TestOnFailure_Long(t *testing.T) {
 
 // frontedSeller is a seller's cluster behind every shipped proxy file.
 type frontedSeller struct {
-	*seller
-	fronts []*front
+	*harness.Seller
+	fronts []*harness.Front
 }
 
 func startFrontedSeller(t *testing.T, onFailure string) *frontedSeller {
-	p := &protected{app: startApp(t)}
-	p.cluster = startCluster(t, options{variables: []string{
+	p := &harness.Protected{App: harness.StartApp(t)}
+	p.Cluster = harness.StartCluster(t, harness.Options{Variables: []string{
 		"SLUICE_ON_FAILURE=" + onFailure, "SLUICE_LIMITS__ANONYMOUS__LIMIT=100000", "SLUICE_LIMITS__USER__LIMIT=100000",
 		fmt.Sprintf(`SLUICE_ROUTES=[
 		  { name = "open", path = "/open", upstreams = [%[1]q], rules = [{ methods = ["*"], anonymous = true }] },
 		  { name = "rate", path = "/rate", upstreams = [%[1]q], rules = [{ methods = ["*"] }] },
 		  { name = "quota", path = "/quota", upstreams = [%[1]q], rules = [{ methods = ["*"] }] },
-		]`, "http://"+p.app.address),
-		"SLUICE_LIMITS__POLICIES=[{" + strings.Join(soldQuota{"quota", 10_000, "month"}.policy(), ", ") + "}]",
+		]`, "http://"+p.App.Address),
+		"SLUICE_LIMITS__POLICIES=[{" + strings.Join(harness.SoldQuota{Name: "quota", Limit: 10_000, Window: "month"}.Policy(), ", ") + "}]",
 	}})
-	s := &frontedSeller{seller: &seller{control: control{p.cluster, t}}}
-	for _, kind := range proxyFiles() {
-		s.fronts = append(s.fronts, &front{protected: p, kind: kind, url: kind.start(t, p, false)})
+	s := &frontedSeller{Seller: &harness.Seller{Control: harness.Control{Cluster: p.Cluster, T: t}}}
+	for _, kind := range harness.ProxyFiles() {
+		s.fronts = append(s.fronts, &harness.Front{Protected: p, Kind: kind, URL: kind.Start(t, p, false)})
 	}
 	return s
 }
 
 // frontClient uses 60 % of a rate through one proxy. On the path /quota, it spends a quota too.
 type frontClient struct {
-	front       *front
+	front       *harness.Front
 	path, owner string
-	key         apiKey
+	key         harness.APIKey
 	passed      int
 }
 
 func (s *frontedSeller) frontClients(paths ...string) (clients []*frontClient) {
 	for _, f := range s.fronts {
 		for _, path := range paths {
-			owner := unique("owner")
-			key := s.newKey(1, owner, object{"limit": 25, "window_seconds": 5})
+			owner := harness.Unique("owner")
+			key := s.NewKey(1, owner, harness.Object{"limit": 25, "window_seconds": 5})
 			clients = append(clients, &frontClient{front: f, path: path, owner: owner, key: key})
 		}
 	}
@@ -89,8 +90,8 @@ func (s *frontedSeller) frontClients(paths ...string) (clients []*frontClient) {
 
 // keepBusy runs the clients for a time. Of their requests, 99 % must pass, and so many percent may be slow. None may get a 429.
 func (s *frontedSeller) keepBusy(event string, clients []*frontClient, lasts time.Duration, slowPercent int) {
-	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), lasts)
+	s.T.Helper()
+	ctx, cancel := context.WithTimeout(s.T.Context(), lasts)
 	defer cancel()
 	var sent, failed, refused, slow atomic.Int64
 	var running sync.WaitGroup
@@ -98,36 +99,36 @@ func (s *frontedSeller) keepBusy(event string, clients []*frontClient, lasts tim
 		running.Go(func() {
 			for tick := time.Tick(time.Second / 3); ctx.Err() == nil; <-tick {
 				began := time.Now()
-				res, err := send(c.front.url, request{method: "POST", path: c.path, raw: "a body", key: c.key.secret})
+				res, err := harness.Send(c.front.URL, harness.Request{Method: "POST", Path: c.path, Raw: "a body", Key: c.key.Secret})
 				sent.Add(1)
 				if time.Since(began) > noWait {
 					slow.Add(1)
 				}
-				if res.status == http.StatusTooManyRequests {
+				if res.Status == http.StatusTooManyRequests {
 					refused.Add(1)
 				}
-				if res.status == http.StatusOK {
+				if res.Status == http.StatusOK {
 					c.passed++
 				} else if failed.Add(1) <= 5 {
-					s.t.Logf("%s: %s%s: %v, %v", event, c.front.kind.name, c.path, res, err)
+					s.T.Logf("%s: %s%s: %v, %v", event, c.front.Kind.Name, c.path, res, err)
 				}
 			}
 		})
 	}
 	running.Wait()
-	report := s.t.Logf
+	report := s.T.Logf
 	if refused.Load() > 0 || failed.Load()*100 > sent.Load() || slow.Load()*100 > sent.Load()*int64(slowPercent) {
-		report = s.t.Errorf
+		report = s.T.Errorf
 	}
 	report("%s: %d requests, %d failed, %d of them with 429, %d were slow", event, sent.Load(), failed.Load(), refused.Load(), slow.Load())
 }
 
 // startAlone starts a node that will find no leader, and waits until the proxies use it.
 func (s *frontedSeller) startAlone(node int) {
-	s.t.Helper()
-	s.startNode(s.t, node)
-	eventually(s.t, readyWithin, "the node serves without a leader", func() error {
-		if res, err := send(s.urls[node-1], request{path: "/readyz?noleader&verbose"}); res.status != http.StatusOK {
+	s.T.Helper()
+	s.StartNode(s.T, node)
+	harness.Eventually(s.T, harness.ReadyWithin, "the node serves without a leader", func() error {
+		if res, err := harness.Send(s.URLs[node-1], harness.Request{Path: "/readyz?noleader&verbose"}); res.Status != http.StatusOK {
 			return fmt.Errorf("got %v, %v", res, err)
 		}
 		return nil
@@ -136,51 +137,51 @@ func (s *frontedSeller) startAlone(node int) {
 }
 
 // burst sends n requests through the proxies in turn, and returns how many pass.
-func (s *frontedSeller) burst(key apiKey, n int) (passed int) {
+func (s *frontedSeller) burst(key harness.APIKey, n int) (passed int) {
 	for i := range n {
-		if res, _ := send(s.fronts[i%len(s.fronts)].url, request{path: "/rate", key: key.secret}); res.status == http.StatusOK {
+		if res, _ := harness.Send(s.fronts[i%len(s.fronts)].URL, harness.Request{Path: "/rate", Key: key.Secret}); res.Status == http.StatusOK {
 			passed++
 		}
 	}
 	return passed
 }
 
-func (s *frontedSeller) hourlyKey(limit int) apiKey {
-	return s.newKey(1, "", object{"limit": limit, "window_seconds": 3600})
+func (s *frontedSeller) hourlyKey(limit int) harness.APIKey {
+	return s.NewKey(1, "", harness.Object{"limit": limit, "window_seconds": 3600})
 }
 
-func (s *frontedSeller) revoke(key apiKey) {
-	s.t.Helper()
-	must(s.t, s.urls[0], request{method: "DELETE", path: "/api/v1/api-keys/" + key.id, token: s.account.token}, http.StatusNoContent)
+func (s *frontedSeller) revoke(key harness.APIKey) {
+	s.T.Helper()
+	harness.Must(s.T, s.URLs[0], harness.Request{Method: "DELETE", Path: "/api/v1/api-keys/" + key.ID, Token: s.Account.Token}, http.StatusNoContent)
 }
 
-func (s *frontedSeller) signIn() request {
-	return request{method: "POST", path: "/api/v1/auth/login", body: object{"username": s.account.username, "password": s.account.password}}
+func (s *frontedSeller) signIn() harness.Request {
+	return harness.Request{Method: "POST", Path: "/api/v1/auth/login", Body: harness.Object{"username": s.Account.Username, "password": s.Account.Password}}
 }
 
 // wantAtOnce requires an answer from node 1 that has not waited for the cluster.
-func (s *frontedSeller) wantAtOnce(r request, status int) {
-	s.t.Helper()
+func (s *frontedSeller) wantAtOnce(r harness.Request, status int) {
+	s.T.Helper()
 	began := time.Now()
-	must(s.t, s.urls[0], r, status)
+	harness.Must(s.T, s.URLs[0], r, status)
 	if took := time.Since(began); took > noWait {
-		s.t.Errorf("%s %s took %v", r.method, r.path, took)
+		s.T.Errorf("%s %s took %v", r.Method, r.Path, took)
 	}
 }
 
 // wantInvoices requires that each customer is billed for exactly the requests that passed.
 func (s *frontedSeller) wantInvoices(clients []*frontClient) {
-	s.t.Helper()
-	eventually(s.t, usagePatience, "the invoices are exact", func() error {
-		path := "/api/v1/organizations/" + s.account.organization + "/usage/periods"
-		res, err := send(s.urls[1], request{path: path, token: s.account.token})
+	s.T.Helper()
+	harness.Eventually(s.T, harness.UsagePatience, "the invoices are exact", func() error {
+		path := "/api/v1/organizations/" + s.Account.Organization + "/usage/periods"
+		res, err := harness.Send(s.URLs[1], harness.Request{Path: path, Token: s.Account.Token})
 		type period struct {
 			Owner, Policy string
 			Spent         int
 			InDoubt       int `json:"in_doubt"`
 		}
 		var periods struct{ Data []period }
-		if err != nil || json.Unmarshal(res.body, &periods) != nil {
+		if err != nil || json.Unmarshal(res.Body, &periods) != nil {
 			return fmt.Errorf("got %v, %v", res, err)
 		}
 		for _, c := range clients {
@@ -196,22 +197,22 @@ func serveWithoutMajority(t *testing.T) {
 	s := startFrontedSeller(t, "serve")
 	clients := s.frontClients("/rate", "/quota")
 	s.keepBusy("all nodes run", clients, time.Second, 100)
-	s.end(syscall.SIGKILL, 2, 3)
+	s.End(syscall.SIGKILL, 2, 3)
 	// Until it is clear that no election will succeed, a request that needs more of a quota waits for one.
 	s.keepBusy("two nodes dead", clients, *outageLasts, 5)
-	status, _, _ := s.command(t, 1, "cluster", "status")
+	status, _, _ := s.Command(t, 1, "cluster", "status")
 	if !regexp.MustCompile(`serves in doubt since 2\S+: .* by up to [1-9]\d* units`).MatchString(status) {
 		t.Errorf("the status does not report the doubt:\n%s", status)
 	}
 	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
-		s.end(sig, 1)
+		s.End(sig, 1)
 		s.startAlone(1)
 		s.keepBusy(fmt.Sprintf("the third %v and started", sig), clients, min(*outageLasts/4, 20*time.Second), 0)
-		s.wantAtOnce(request{path: "/rate", key: knownToNobody}, http.StatusServiceUnavailable)
-		s.wantAtOnce(request{method: "DELETE", path: "/api/v1/api-keys/" + clients[0].key.id, token: s.account.token}, http.StatusServiceUnavailable)
+		s.wantAtOnce(harness.Request{Path: "/rate", Key: harness.KnownToNobody}, http.StatusServiceUnavailable)
+		s.wantAtOnce(harness.Request{Method: "DELETE", Path: "/api/v1/api-keys/" + clients[0].key.ID, Token: s.Account.Token}, http.StatusServiceUnavailable)
 	}
-	s.startNode(t, 2)
-	s.startNode(t, 3)
+	s.StartNode(t, 2)
+	s.StartNode(t, 3)
 	s.keepBusy("the others return", clients, 6*time.Second, 100)
 	s.wantInvoices(clients)
 }
@@ -220,48 +221,48 @@ func serveWithLostShares(t *testing.T) {
 	s := startFrontedSeller(t, "serve")
 	clients, revoked := s.frontClients("/rate"), s.hourlyKey(30)
 	// wantServed also lets a client with a long window take its whole limit.
-	wantServed := func(event string, hourly apiKey) {
+	wantServed := func(event string, hourly harness.APIKey) {
 		s.keepBusy(event, clients, 4*time.Second, 100)
 		if passed := s.burst(hourly, 30); passed != 30 {
 			t.Errorf("%s: %d of 30 an hour passed", event, passed)
 		}
 	}
 	first, second := s.hourlyKey(30), s.hourlyKey(30)
-	s.end(syscall.SIGKILL, 3)
+	s.End(syscall.SIGKILL, 3)
 	<-time.After(2 * time.Second) // the promise begins then
 	wantServed("one node dead", first)
-	s.start(3)
+	s.Start(3)
 
-	s.cutPower(1, 2, 3)
-	s.start(1, 2, 3)
+	s.CutPower(1, 2, 3)
+	s.Start(1, 2, 3)
 	<-time.After(2 * time.Second)
 	wantServed("power cut on all", second)
-	must(t, s.urls[0], s.signIn(), http.StatusOK)
+	harness.Must(t, s.URLs[0], s.signIn(), http.StatusOK)
 
 	// No later entry says that these two are committed.
 	newest := s.hourlyKey(30)
 	s.revoke(revoked)
-	s.cutPower(1, 2, 3)
+	s.CutPower(1, 2, 3)
 	s.startAlone(1)
 	wantServed("power cut on all, and one node returns", newest)
-	must(t, s.urls[0], request{path: "/rate", key: revoked.secret}, http.StatusUnauthorized)
+	harness.Must(t, s.URLs[0], harness.Request{Path: "/rate", Key: revoked.Secret}, http.StatusUnauthorized)
 }
 
 func serveWithCutOffNode(t *testing.T) {
 	s := startFrontedSeller(t, "serve")
 	clients, key := s.frontClients("/rate"), s.hourlyKey(10_000)
-	must(t, s.urls[2], request{path: "/rate", key: key.secret}, http.StatusOK)
-	s.end(syscall.SIGKILL, 3)
-	s.cmd.Env = append(s.cmd.Env, "SLUICE_SECRETS__CLUSTER="+secret.New()) // the other nodes refuse its connections
+	harness.Must(t, s.URLs[2], harness.Request{Path: "/rate", Key: key.Secret}, http.StatusOK)
+	s.End(syscall.SIGKILL, 3)
+	s.Cmd.Env = append(s.Cmd.Env, "SLUICE_SECRETS__CLUSTER="+secret.New()) // the other nodes refuse its connections
 	s.startAlone(3)
 	s.revoke(key)
-	must(t, s.urls[2], request{path: "/rate", key: key.secret}, http.StatusOK)
+	harness.Must(t, s.URLs[2], harness.Request{Path: "/rate", Key: key.Secret}, http.StatusOK)
 	var asking sync.WaitGroup
 	for _, f := range slices.Repeat(s.fronts, 4) { // concurrent requests disturb the order of a round robin
 		asking.Go(func() {
 			for range 15 {
-				if res, err := send(f.url, request{path: "/rate", key: key.secret}); res.status != http.StatusUnauthorized {
-					t.Errorf("%s, a revoked key: got %v, %v", f.kind.name, res, err)
+				if res, err := harness.Send(f.URL, harness.Request{Path: "/rate", Key: key.Secret}); res.Status != http.StatusUnauthorized {
+					t.Errorf("%s, a revoked key: got %v, %v", f.Kind.Name, res, err)
 					return
 				}
 			}
@@ -276,28 +277,28 @@ func refuseInDoubt(t *testing.T) {
 	const limit = 20
 	key := s.hourlyKey(limit)
 	passed := s.burst(key, limit*6/10)
-	s.end(syscall.SIGKILL, 3)
+	s.End(syscall.SIGKILL, 3)
 	passed += s.burst(key, limit)
 
-	s.end(syscall.SIGKILL, 1, 2)
-	s.startNode(t, 1)
-	eventually(t, readyWithin, "the node listens", func() error {
-		_, err := send(s.urls[0], request{path: "/livez"})
+	s.End(syscall.SIGKILL, 1, 2)
+	s.StartNode(t, 1)
+	harness.Eventually(t, harness.ReadyWithin, "the node listens", func() error {
+		_, err := harness.Send(s.URLs[0], harness.Request{Path: "/livez"})
 		return err
 	})
-	must(t, s.urls[0], request{path: "/rate", key: key.secret}, http.StatusServiceUnavailable)
-	must(t, s.urls[0], request{path: "/readyz?noleader"}, http.StatusServiceUnavailable)
-	s.start(2, 3)
+	harness.Must(t, s.URLs[0], harness.Request{Path: "/rate", Key: key.Secret}, http.StatusServiceUnavailable)
+	harness.Must(t, s.URLs[0], harness.Request{Path: "/readyz?noleader"}, http.StatusServiceUnavailable)
+	s.Start(2, 3)
 	passed += s.burst(key, limit)
 
-	s.cutPower(1, 2, 3)
-	s.start(1, 2, 3)
-	for _, url := range s.urls {
-		must(t, url, s.signIn(), http.StatusOK)
+	s.CutPower(1, 2, 3)
+	s.Start(1, 2, 3)
+	for _, url := range s.URLs {
+		harness.Must(t, url, s.signIn(), http.StatusOK)
 	}
 	<-time.After(proxiesNotice)
 	for _, f := range s.fronts {
-		must(t, f.url, request{path: "/rate", key: key.secret}, http.StatusTooManyRequests)
+		harness.Must(t, f.URL, harness.Request{Path: "/rate", Key: key.Secret}, http.StatusTooManyRequests)
 	}
 	if passed < limit*6/10 || passed > limit {
 		t.Errorf("%d requests passed a limit of %d", passed, limit)

@@ -1,70 +1,54 @@
 package systemtest
 
 import (
-	"context"
 	"fmt"
 	"net/http"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
 
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
-
-// operate runs a command of an operator against one node; nodes count from 1.
-func (c *cluster) operate(t *testing.T, node int, args ...string) string {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, binary, append(args, "--config", c.configFile(node))...)
-	cmd.Env = cleanEnvironment()
-	var stdout, stderr lockedBuffer
-	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	if err := cmd.Run(); err != nil {
-		t.Fatalf("sluice %s: %v\n%s", strings.Join(args, " "), err, stderr.String())
-	}
-	return stdout.String()
-}
 
 // TestOperators_ChangesHoldEverywhere_Long disables a user by one node's admin listener and sees how long the others honour the
 // user's token and key.
 func TestOperators_ChangesHoldEverywhere_Long(t *testing.T) {
 	longtest.Skip(t)
-	c := sharedCluster(t)
-	for turn := range len(c.urls) {
-		origin := c.urls[turn]
-		a := register(t, origin)
-		key := a.newKey(t, origin, 1_000_000, "triggers:read")
-		byToken := request{path: "/api/v1/auth/me", token: a.token, address: a.address}
-		byKey := request{path: "/api/v1/triggers", key: key.secret, address: a.address}
-		everywhere(t, c, byToken, http.StatusOK)
-		everywhere(t, c, byKey, http.StatusOK)
-		c.operate(t, turn+1, "user", "disable", a.username, "--note", "a test")
+	c := harness.SharedCluster(t)
+	for turn := range len(c.URLs) {
+		origin := c.URLs[turn]
+		a := harness.Register(t, origin)
+		key := a.NewKey(t, origin, 1_000_000, "triggers:read")
+		byToken := harness.Request{Path: "/api/v1/auth/me", Token: a.Token, Address: a.Address}
+		byKey := harness.Request{Path: "/api/v1/triggers", Key: key.Secret, Address: a.Address}
+		harness.Everywhere(t, c, byToken, http.StatusOK)
+		harness.Everywhere(t, c, byKey, http.StatusOK)
+		c.Operate(t, turn+1, "user", "disable", a.Username, "--note", "a test")
 		changes(t, c, "a disabled user's key", byKey, http.StatusOK, http.StatusUnauthorized)
 		changes(t, c, "a disabled user's token", byToken, http.StatusOK, http.StatusUnauthorized)
 
-		other := turn%len(c.urls) + 1
-		c.operate(t, other, "user", "enable", a.userID)
-		for _, url := range c.urls {
-			eventually(t, 5*time.Second, "the key works again", func() error {
-				res, err := send(url, byKey)
-				if err == nil && res.status != http.StatusOK {
+		other := turn%len(c.URLs) + 1
+		c.Operate(t, other, "user", "enable", a.UserID)
+		for _, url := range c.URLs {
+			harness.Eventually(t, 5*time.Second, "the key works again", func() error {
+				res, err := harness.Send(url, byKey)
+				if err == nil && res.Status != http.StatusOK {
 					err = fmt.Errorf("%v", res)
 				}
 				return err
 			})
-			must(t, url, request{path: "/api/v1/auth/me", token: a.token, address: newAddress()}, http.StatusUnauthorized)
+			harness.Must(t, url, harness.Request{Path: "/api/v1/auth/me", Token: a.Token, Address: harness.NewAddress()}, http.StatusUnauthorized)
 		}
 
-		password, _, _ := strings.Cut(c.operate(t, other, "user", "set-password", a.username), "\n")
-		body := map[string]any{"username": a.username, "password": password}
-		must(t, origin, request{method: "POST", path: "/api/v1/auth/login", address: newAddress(), body: body}, http.StatusForbidden)
+		password, _, _ := strings.Cut(c.Operate(t, other, "user", "set-password", a.Username), "\n")
+		body := map[string]any{"username": a.Username, "password": password}
+		harness.Must(t, origin, harness.Request{Method: "POST", Path: "/api/v1/auth/login", Address: harness.NewAddress(), Body: body}, http.StatusForbidden)
 		body["new_password"] = "quite another password"
-		must(t, origin, request{method: "POST", path: "/api/v1/auth/login", address: newAddress(), body: body}, http.StatusOK)
+		harness.Must(t, origin, harness.Request{Method: "POST", Path: "/api/v1/auth/login", Address: harness.NewAddress(), Body: body}, http.StatusOK)
 
 		// Of the users alone: what this test tried in vain from so many addresses fills more than a page.
-		log := c.operate(t, other, "audit", "--organization", a.organization, "--event", "user.*")
+		log := c.Operate(t, other, "audit", "--organization", a.Organization, "--event", "user.*")
 		for _, event := range []string{"user.disabled operator:", "user.enabled operator:", "user.password_changed operator:", "user.password_changed user:"} {
 			if !strings.Contains(log, event) {
 				t.Errorf("no %q in\n%s", event, log)
@@ -72,95 +56,74 @@ func TestOperators_ChangesHoldEverywhere_Long(t *testing.T) {
 		}
 	}
 	// An access token outlives the rotation of the key that signed it.
-	a := register(t, c.urls[0])
-	if out := c.operate(t, 2, "cluster", "rotate-signing-key"); !strings.Contains(out, " signs from ") {
+	a := harness.Register(t, c.URLs[0])
+	if out := c.Operate(t, 2, "cluster", "rotate-signing-key"); !strings.Contains(out, " signs from ") {
 		t.Errorf("rotated: %s", out)
 	}
-	everywhere(t, c, request{path: "/api/v1/auth/me", token: a.token, address: a.address}, http.StatusOK)
-}
-
-// team is an organization of an owner with one more member.
-type team struct {
-	owner, member account
-	id            string
-}
-
-func newTeam(t *testing.T, origin, role string) team {
-	t.Helper()
-	tm := team{owner: register(t, origin), member: register(t, origin)}
-	tm.id = tm.owner.act(t, origin, "POST", "/api/v1/organizations", map[string]any{"name": "Team"}, http.StatusCreated).field(t, "id")
-	tm.owner.act(t, origin, "POST", tm.path("/members"), map[string]any{"username": tm.member.username, "role": role}, http.StatusCreated)
-	return tm
-}
-
-func (tm team) path(rest string) string { return "/api/v1/organizations/" + tm.id + rest }
-
-func (a account) act(t *testing.T, base, method, path string, body any, status int) response {
-	t.Helper()
-	return must(t, base, request{method: method, path: path, token: a.token, address: a.address, body: body}, status)
+	harness.Everywhere(t, c, harness.Request{Path: "/api/v1/auth/me", Token: a.Token, Address: a.Address}, http.StatusOK)
 }
 
 // TestOrganizations_ChangesHoldEverywhere_Long changes roles and memberships on one node and sees how long the others go by
 // the old ones.
 func TestOrganizations_ChangesHoldEverywhere_Long(t *testing.T) {
 	longtest.Skip(t)
-	c := sharedCluster(t)
-	for turn := range len(c.urls) {
-		origin := c.urls[turn]
+	c := harness.SharedCluster(t)
+	for turn := range len(c.URLs) {
+		origin := c.URLs[turn]
 
-		tm := newTeam(t, origin, "admin")
-		use := request{path: "/api/v1/api-keys?organization_id=" + tm.id, token: tm.member.token, address: tm.member.address}
-		everywhere(t, c, use, http.StatusOK)
-		tm.owner.act(t, origin, "PATCH", tm.path("/members/"+tm.member.userID), map[string]any{"role": "member"}, http.StatusOK)
+		tm := harness.NewTeam(t, origin, "admin")
+		use := harness.Request{Path: "/api/v1/api-keys?organization_id=" + tm.ID, Token: tm.Member.Token, Address: tm.Member.Address}
+		harness.Everywhere(t, c, use, http.StatusOK)
+		tm.Owner.Act(t, origin, "PATCH", tm.Path("/members/"+tm.Member.UserID), map[string]any{"role": "member"}, http.StatusOK)
 		changes(t, c, "a role", use, http.StatusOK, http.StatusForbidden)
 
-		tm = newTeam(t, origin, "viewer")
-		use = request{path: tm.path(""), token: tm.member.token, address: tm.member.address}
-		everywhere(t, c, use, http.StatusOK)
-		tm.owner.act(t, origin, "DELETE", tm.path("/members/"+tm.member.userID), nil, http.StatusNoContent)
+		tm = harness.NewTeam(t, origin, "viewer")
+		use = harness.Request{Path: tm.Path(""), Token: tm.Member.Token, Address: tm.Member.Address}
+		harness.Everywhere(t, c, use, http.StatusOK)
+		tm.Owner.Act(t, origin, "DELETE", tm.Path("/members/"+tm.Member.UserID), nil, http.StatusNoContent)
 		changes(t, c, "a membership", use, http.StatusOK, http.StatusNotFound)
 
-		tm = newTeam(t, origin, "viewer")
-		use = request{path: "/api/v1/audit-logs?organization_id=" + tm.id + "&limit=1", token: tm.member.token, address: tm.member.address}
-		everywhere(t, c, use, http.StatusForbidden)
-		tm.owner.act(t, origin, "POST", tm.path("/transfer"), map[string]any{"user_id": tm.member.userID}, http.StatusOK)
+		tm = harness.NewTeam(t, origin, "viewer")
+		use = harness.Request{Path: "/api/v1/audit-logs?organization_id=" + tm.ID + "&limit=1", Token: tm.Member.Token, Address: tm.Member.Address}
+		harness.Everywhere(t, c, use, http.StatusForbidden)
+		tm.Owner.Act(t, origin, "POST", tm.Path("/transfer"), map[string]any{"user_id": tm.Member.UserID}, http.StatusOK)
 		changes(t, c, "a transfer", use, http.StatusForbidden, http.StatusOK)
-		for _, url := range c.urls {
-			if role := tm.owner.act(t, url, "GET", tm.path(""), nil, http.StatusOK).field(t, "role"); role != "admin" {
+		for _, url := range c.URLs {
+			if role := tm.Owner.Act(t, url, "GET", tm.Path(""), nil, http.StatusOK).Field(t, "role"); role != "admin" {
 				t.Errorf("the owner before is %s", role)
 			}
 		}
 
-		tm = newTeam(t, origin, "viewer")
-		secret := tm.owner.act(t, origin, "POST", "/api/v1/api-keys", map[string]any{
-			"name": "k", "organization_id": tm.id, "scopes": []string{"triggers:read"},
-			"environment": "test", "rate_limit": map[string]any{"limit": 1_000_000, "window_seconds": 60}}, http.StatusCreated).field(t, "key")
-		use = request{path: "/api/v1/triggers", key: secret, address: tm.owner.address}
-		everywhere(t, c, use, http.StatusOK)
-		tm.owner.act(t, origin, "DELETE", tm.path(""), nil, http.StatusNoContent)
+		tm = harness.NewTeam(t, origin, "viewer")
+		secret := tm.Owner.Act(t, origin, "POST", "/api/v1/api-keys", map[string]any{
+			"name": "k", "organization_id": tm.ID, "scopes": []string{"triggers:read"},
+			"environment": "test", "rate_limit": map[string]any{"limit": 1_000_000, "window_seconds": 60}}, http.StatusCreated).Field(t, "key")
+		use = harness.Request{Path: "/api/v1/triggers", Key: secret, Address: tm.Owner.Address}
+		harness.Everywhere(t, c, use, http.StatusOK)
+		tm.Owner.Act(t, origin, "DELETE", tm.Path(""), nil, http.StatusNoContent)
 		changes(t, c, "a deleted organization's key", use, http.StatusOK, http.StatusUnauthorized)
 
-		a := register(t, origin)
-		use = request{path: "/api/v1/auth/me", token: a.token, address: a.address}
-		everywhere(t, c, use, http.StatusOK)
-		a.act(t, origin, "DELETE", "/api/v1/auth/me", map[string]any{"password": a.password}, http.StatusNoContent)
+		a := harness.Register(t, origin)
+		use = harness.Request{Path: "/api/v1/auth/me", Token: a.Token, Address: a.Address}
+		harness.Everywhere(t, c, use, http.StatusOK)
+		a.Act(t, origin, "DELETE", "/api/v1/auth/me", map[string]any{"password": a.Password}, http.StatusNoContent)
 		changes(t, c, "a deleted account's token", use, http.StatusOK, http.StatusUnauthorized)
 	}
 }
 
 // TestLastOwner_TwoLeaveAtOnce has the two owners of an organization leave it at the same instant on two nodes: one stays.
 func TestLastOwner_TwoLeaveAtOnce(t *testing.T) {
-	c := sharedCluster(t)
+	c := harness.SharedCluster(t)
 	for range 4 {
-		tm := newTeam(t, c.urls[0], "owner")
+		tm := harness.NewTeam(t, c.URLs[0], "owner")
 		statuses := make(chan int, 2)
-		for i, a := range []account{tm.owner, tm.member} {
+		for i, a := range []harness.Account{tm.Owner, tm.Member} {
 			go func() {
-				res, err := send(c.urls[i+1], request{method: "DELETE", path: tm.path("/members/" + a.userID), token: a.token, address: a.address})
+				res, err := harness.Send(c.URLs[i+1], harness.Request{Method: "DELETE", Path: tm.Path("/members/" + a.UserID), Token: a.Token, Address: a.Address})
 				if err != nil {
 					t.Error(err)
 				}
-				statuses <- res.status
+				statuses <- res.Status
 			}()
 		}
 		if sum := <-statuses + <-statuses; sum != http.StatusNoContent+http.StatusConflict {

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
@@ -49,15 +50,15 @@ func TestPauses_Long(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			upstream := startApplication(t)
+			upstream := harness.StartApplication(t)
 			routes := fmt.Sprintf(`SLUICE_ROUTES=[{ name = "app", path = "/app", upstream = %q, rules = [{ methods = ["*"] }] }]`, upstream)
 			variables := []string{routes, "SLUICE_LIMITS__USER__LIMIT=100000", "SLUICE_LIMITS__ANONYMOUS__LIMIT=100000"}
-			c := startCluster(t, options{nodes: trial.nodes, variables: variables})
-			p := &pausing{seller: &seller{control: control{c, t}}, upstream: upstream}
+			c := harness.StartCluster(t, harness.Options{Nodes: trial.nodes, Variables: variables})
+			p := &pausing{Seller: &harness.Seller{Control: harness.Control{Cluster: c, T: t}}, upstream: upstream}
 			for range *pauseRounds {
 				trial.run(p)
 				for node := 1; node <= trial.nodes; node++ {
-					c.waitReadyz(t, node, 3*readyWithin)
+					c.WaitReadyz(t, node, 3*harness.ReadyWithin)
 				}
 			}
 		})
@@ -65,7 +66,7 @@ func TestPauses_Long(t *testing.T) {
 }
 
 type pausing struct {
-	*seller
+	*harness.Seller
 	upstream string
 	logged   atomic.Int64 // responses
 }
@@ -78,8 +79,8 @@ type sent struct {
 }
 
 // steadily sends a request at each interval, to the nodes in turn, whether or not the previous one has ended. stop waits for all responses.
-func (p *pausing) steadily(key apiKey, every time.Duration, nodes ...int) (stop func() []sent) {
-	ctx, cancel := context.WithCancel(p.t.Context())
+func (p *pausing) steadily(key harness.APIKey, every time.Duration, nodes ...int) (stop func() []sent) {
+	ctx, cancel := context.WithCancel(p.T.Context())
 	var mu sync.Mutex
 	var all []sent
 	var running sync.WaitGroup
@@ -87,15 +88,15 @@ func (p *pausing) steadily(key apiKey, every time.Duration, nodes ...int) (stop 
 		for i, tick := 0, time.Tick(every); ctx.Err() == nil; i++ {
 			running.Go(func() {
 				began := time.Now()
-				res, err := send(p.urls[nodes[i%len(nodes)]-1], request{method: "POST", path: "/app", raw: "a body", key: key.secret})
+				res, err := harness.Send(p.URLs[nodes[i%len(nodes)]-1], harness.Request{Method: "POST", Path: "/app", Raw: "a body", Key: key.Secret})
 				if err != nil {
-					p.t.Log(err)
-				} else if res.status >= http.StatusInternalServerError && p.logged.Add(1) <= 5 {
-					p.t.Log(res)
+					p.T.Log(err)
+				} else if res.Status >= http.StatusInternalServerError && p.logged.Add(1) <= 5 {
+					p.T.Log(res)
 				}
 				mu.Lock()
 				defer mu.Unlock()
-				all = append(all, sent{began, time.Since(began), res.status})
+				all = append(all, sent{began, time.Since(began), res.Status})
 			})
 			<-tick
 		}
@@ -123,9 +124,9 @@ type limitedClients struct {
 }
 
 func (p *pausing) startClients(nodes ...int) limitedClients {
-	quota := p.newKey(nodes[0], "", soldQuota{limit: dailyQuota, window: "day"}.rateLimit())
-	rate := p.newKey(nodes[0], "", object{"limit": hourlyRate, "window_seconds": 3600})
-	ample := p.newKey(nodes[0], "", object{"limit": 1_000_000, "window_seconds": 60})
+	quota := p.NewKey(nodes[0], "", harness.SoldQuota{Limit: dailyQuota, Window: "day"}.RateLimit())
+	rate := p.NewKey(nodes[0], "", harness.Object{"limit": hourlyRate, "window_seconds": 3600})
+	ample := p.NewKey(nodes[0], "", harness.Object{"limit": 1_000_000, "window_seconds": 60})
 	return limitedClients{p, map[string]func() []sent{
 		"quota": p.steadily(quota, time.Second/6, nodes...), "rate": p.steadily(rate, time.Second/10, nodes...),
 		"ample": p.steadily(ample, time.Second/30, nodes...),
@@ -134,7 +135,7 @@ func (p *pausing) startClients(nodes ...int) limitedClients {
 
 // finish requires that no limit was exceeded. If served is true, it also requires that only a used-up limit has refused a request.
 func (c limitedClients) finish(event string, served bool) {
-	t := c.p.t
+	t := c.p.T
 	for _, name := range slices.Sorted(maps.Keys(c.stops)) {
 		all := c.stops[name]()
 		counts, longest := statuses(all)
@@ -155,9 +156,9 @@ func atAnyMoment() { <-time.After(500*time.Millisecond + rand.N(2*time.Second)) 
 
 // pause stops a node for a time, and returns when it runs again. during may be nil.
 func (p *pausing) pause(node int, lasts time.Duration, during func()) {
-	pid := p.processOf(node)
+	pid := p.ProcessOf(node)
 	if err := sluicetest.Pause(pid); err != nil {
-		p.t.Error(err)
+		p.T.Error(err)
 	}
 	defer syscall.Kill(pid, syscall.SIGCONT)
 	over := time.After(lasts)
@@ -173,14 +174,14 @@ func (p *pausing) othersThan(node int) []int {
 
 // loseLeader pauses the leader, or kills it if lasts is 0.
 func (p *pausing) loseLeader(lasts time.Duration) {
-	leader := p.leading()
+	leader := p.Leading()
 	others := p.othersThan(leader)
 	clients := p.startClients(others...)
 	atAnyMoment()
 	began := time.Now()
 	if lasts == 0 {
-		p.end(syscall.SIGKILL, leader)
-		defer p.start(leader)
+		p.End(syscall.SIGKILL, leader)
+		defer p.Start(leader)
 	} else {
 		p.pause(leader, lasts, nil)
 	}
@@ -188,17 +189,17 @@ func (p *pausing) loseLeader(lasts time.Duration) {
 	var outage time.Duration
 	for tick := time.Tick(50 * time.Millisecond); time.Since(began) < max(outage, lasts)+2*time.Second; <-tick {
 		for _, node := range others {
-			if res, _ := send(p.urls[node-1], request{path: "/readyz"}); res.status != http.StatusOK {
+			if res, _ := harness.Send(p.URLs[node-1], harness.Request{Path: "/readyz"}); res.Status != http.StatusOK {
 				outage = time.Since(began)
 			}
 		}
-		if outage > readyWithin {
+		if outage > harness.ReadyWithin {
 			break
 		}
 	}
 	clients.finish(fmt.Sprintf("last seen unready after %v", outage.Round(10*time.Millisecond)), outage <= leaderReturns)
-	if outage > readyWithin {
-		p.t.Errorf("no leader after %v", outage)
+	if outage > harness.ReadyWithin {
+		p.T.Errorf("no leader after %v", outage)
 	}
 }
 
@@ -211,11 +212,11 @@ func (p *pausing) pauseAlone(lasts time.Duration) {
 }
 
 // missChange makes a change at the leader while a follower pauses. Each request that is sent to the follower after that must get the status.
-func (p *pausing) missChange(status int, change func(leader int, key apiKey)) {
-	leader := p.leading()
+func (p *pausing) missChange(status int, change func(leader int, key harness.APIKey)) {
+	leader := p.Leading()
 	follower := p.othersThan(leader)[0]
 	p.applyRoute(leader, "")
-	key := p.newKey(follower, "", object{"limit": 1_000_000, "window_seconds": 60})
+	key := p.NewKey(follower, "", harness.Object{"limit": 1_000_000, "window_seconds": 60})
 	stop := p.steadily(key, time.Second/30, follower)
 	atAnyMoment()
 	var changed time.Time
@@ -229,18 +230,18 @@ func (p *pausing) missChange(status int, change func(leader int, key apiKey)) {
 	all := stop()
 	before, _ := statuses(all)
 	after, _ := statuses(slices.DeleteFunc(all, func(s sent) bool { return s.at.Before(changed) }))
-	report := p.t.Logf
+	report := p.T.Logf
 	if before[http.StatusOK] == 0 || after[status] == 0 || len(after) > 1 {
-		report = p.t.Errorf
+		report = p.T.Errorf
 	}
 	report("all requests: %v; those after the change: %v", before, after)
 }
 
-func (p *pausing) revoke(leader int, key apiKey) {
-	must(p.t, p.urls[leader-1], request{method: "DELETE", path: "/api/v1/api-keys/" + key.id, token: p.account.token}, http.StatusNoContent)
+func (p *pausing) revoke(leader int, key harness.APIKey) {
+	harness.Must(p.T, p.URLs[leader-1], harness.Request{Method: "DELETE", Path: "/api/v1/api-keys/" + key.ID, Token: p.Account.Token}, http.StatusNoContent)
 }
 
-func (p *pausing) requireScope(leader int, _ apiKey) { p.applyRoute(leader, `"events:write"`) }
+func (p *pausing) requireScope(leader int, _ harness.APIKey) { p.applyRoute(leader, `"events:write"`) }
 
 // applyRoute makes the route require these scopes. The further routes make the settings slow to compile.
 func (p *pausing) applyRoute(node int, scopes string) {
@@ -248,12 +249,12 @@ func (p *pausing) applyRoute(node int, scopes string) {
 	for i := range 100 {
 		text += fmt.Sprintf("[[routes]]\nname = \"r%d\"\npath = \"/app/%[1]d\"\nparent = \"app\"\n", i)
 	}
-	file := filepath.Join(p.t.TempDir(), "settings.toml")
-	writeExample(p.t, file, text)
+	file := filepath.Join(p.T.TempDir(), "settings.toml")
+	harness.WriteExample(p.T, file, text)
 	// The command fails if a node does not confirm the settings, although they are stored.
-	stdout, stderr, err := p.command(p.t, node, "settings", "apply", file, "--yes")
-	if shown := p.operate(p.t, node, "settings", "show"); strings.Contains(shown, "events:write") != (scopes != "") {
-		p.t.Fatalf("settings apply: %v\n%s%s", err, stdout, stderr)
+	stdout, stderr, err := p.Command(p.T, node, "settings", "apply", file, "--yes")
+	if shown := p.Operate(p.T, node, "settings", "show"); strings.Contains(shown, "events:write") != (scopes != "") {
+		p.T.Fatalf("settings apply: %v\n%s%s", err, stdout, stderr)
 	}
 }
 
@@ -261,33 +262,33 @@ func (p *pausing) loseMajority() {
 	survivor := 1 + rand.N(3)
 	clients := p.startClients(survivor)
 	atAnyMoment()
-	p.end(syscall.SIGKILL, p.othersThan(survivor)...)
-	defer p.start(p.othersThan(survivor)...)
+	p.End(syscall.SIGKILL, p.othersThan(survivor)...)
+	defer p.Start(p.othersThan(survivor)...)
 	<-time.After(10 * time.Second)
 	stops := clients.stops
 	early := stops["ample"]()
 	delete(stops, "ample")
 	if _, longest := statuses(early); longest > 5*time.Second+noWait {
-		p.t.Errorf("a request has waited for %v", longest)
+		p.T.Errorf("a request has waited for %v", longest)
 	}
 
 	// The first half of the flood lets the node's memory settle.
 	const flood = 5 * time.Second
-	stop := p.steadily(apiKey{secret: knownToNobody}, time.Second/200, survivor)
+	stop := p.steadily(harness.APIKey{Secret: harness.KnownToNobody}, time.Second/200, survivor)
 	<-time.After(flood)
-	goroutines, memory := p.metric(survivor, "go_goroutines"), p.metric(survivor, "process_resident_memory_bytes")
+	goroutines, memory := p.Metric(survivor, "go_goroutines"), p.Metric(survivor, "process_resident_memory_bytes")
 	<-time.After(flood)
-	moreGoroutines, moreMemory := p.metric(survivor, "go_goroutines")-goroutines, p.metric(survivor, "process_resident_memory_bytes")-memory
-	waiting := p.metric(survivor, `sluice_queue_length{queue="waiting_requests"}`)
+	moreGoroutines, moreMemory := p.Metric(survivor, "go_goroutines")-goroutines, p.Metric(survivor, "process_resident_memory_bytes")-memory
+	waiting := p.Metric(survivor, `sluice_queue_length{queue="waiting_requests"}`)
 	late := stop()
 	counts, longest := statuses(late)
 	// A busy machine delays some requests. If requests waited, each would take seconds.
 	slow := len(slices.DeleteFunc(late, func(s sent) bool { return s.took < noWait }))
 	atOnce := len(counts) == 1 && slow < counts[http.StatusServiceUnavailable]/2 && waiting == 0
 	level := moreGoroutines < 200 && moreMemory < memory/10
-	report := p.t.Logf
+	report := p.T.Logf
 	if !atOnce || !level {
-		report = p.t.Errorf
+		report = p.T.Errorf
 	}
 	report("after 10 s: %v, the longest took %v; %v wait; %+.0f goroutines, %+.0f of %.0f bytes", counts, longest, waiting, moreGoroutines, moreMemory, memory)
 	clients.finish("without a majority", false)

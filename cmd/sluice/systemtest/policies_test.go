@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
@@ -21,14 +22,14 @@ func TestLimit_SeveralPoliciesAreNeverExceeded_Long(t *testing.T) {
 		second, minute, day = 5, 12, 20
 		room                = 25 * time.Second
 	)
-	c := startCluster(t, options{variables: []string{fmt.Sprintf(`SLUICE_LIMITS__POLICIES=[
+	c := harness.StartCluster(t, harness.Options{Variables: []string{fmt.Sprintf(`SLUICE_LIMITS__POLICIES=[
 		{ name = "second", by = ["key"], limit = %d, window = "1s", algorithm = "fixed_window" },
 		{ name = "minute", by = ["key"], limit = %d, window = "1m", algorithm = "fixed_window", routes = ["triggers"] },
 		{ name = "day", by = ["organization"], layers = ["api_key"], limit = %d, window = "24h" },
 		{ name = "trial", by = ["organization"], limit = 3, window = "24h", shadow = true }]`, second, minute, day)}})
-	a := register(t, c.urls[0])
-	keys := []apiKey{a.newKey(t, c.urls[0], 0, "triggers:read"), a.newKey(t, c.urls[1], 0, "triggers:read")}
-	roomInMinute(t, room)
+	a := harness.Register(t, c.URLs[0])
+	keys := []harness.APIKey{a.NewKey(t, c.URLs[0], 0, "triggers:read"), a.NewKey(t, c.URLs[1], 0, "triggers:read")}
+	harness.RoomInMinute(t, room)
 	window := time.Now().Truncate(time.Minute)
 	var (
 		mu       sync.Mutex
@@ -39,26 +40,26 @@ func TestLimit_SeveralPoliciesAreNeverExceeded_Long(t *testing.T) {
 	)
 	ask := func(who, i int) {
 		begun := time.Now().Unix()
-		res, err := send(c.urls[i%len(c.urls)], request{path: "/api/v1/triggers", key: keys[who].secret, address: a.address})
+		res, err := harness.Send(c.URLs[i%len(c.URLs)], harness.Request{Path: "/api/v1/triggers", Key: keys[who].Secret, Address: a.Address})
 		ended := time.Now().Unix()
 		mu.Lock()
 		defer mu.Unlock()
 		if err == nil {
-			err = checkLimitHeaders(res)
+			err = harness.CheckLimitHeaders(res)
 		}
-		if fields := res.header.Get("RateLimit") + res.header.Get("RateLimit-Policy"); err == nil && (strings.Count(fields, `"`) != 16 || strings.Contains(fields, "trial")) {
-			err = fmt.Errorf("RateLimit %q, RateLimit-Policy %q, want the key's and the three on top", res.header.Get("RateLimit"), res.header.Get("RateLimit-Policy"))
+		if fields := res.Header.Get("RateLimit") + res.Header.Get("RateLimit-Policy"); err == nil && (strings.Count(fields, `"`) != 16 || strings.Contains(fields, "trial")) {
+			err = fmt.Errorf("RateLimit %q, RateLimit-Policy %q, want the key's and the three on top", res.Header.Get("RateLimit"), res.Header.Get("RateLimit-Policy"))
 		}
 		switch {
 		case err != nil:
-		case res.status == http.StatusOK:
+		case res.Status == http.StatusOK:
 			byKey[who]++
 			if begun == ended {
 				bySecond[fmt.Sprintf("key %d, second %d", who, begun)]++
 			}
-		case res.status == http.StatusTooManyRequests:
+		case res.Status == http.StatusTooManyRequests:
 			for _, name := range []string{"second", "minute", "day", "api_key", "trial"} {
-				if strings.Contains(string(res.body), `"`+name+`"`) {
+				if strings.Contains(string(res.Body), `"`+name+`"`) {
 					violated[name]++
 				}
 			}

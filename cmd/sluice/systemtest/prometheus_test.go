@@ -24,11 +24,12 @@ import (
 	"time"
 
 	commonv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
-	ratelimitv3 "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
+	"github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
@@ -70,7 +71,7 @@ type dashboardPanel struct {
 
 func readDashboard(t *testing.T) dashboard {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("..", "..", "..", "deploy", "grafana", "sluice.json"))
+	text, err := os.ReadFile(filepath.Join(harness.Repository, "deploy", "grafana", "sluice.json"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -134,7 +135,7 @@ func TestDashboard_WellFormed(t *testing.T) {
 // query of the dashboard returns data, and so does every alert's expression that is not about what is wrong.
 func TestPrometheus_Long(t *testing.T) {
 	longtest.Skip(t)
-	program := needProgram(t, "prometheus")
+	program := harness.NeedProgram(t, "prometheus")
 	t.Parallel()
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}") }))
 	t.Cleanup(upstream.Close)
@@ -173,7 +174,7 @@ func TestPrometheus_Long(t *testing.T) {
 			}
 		}
 	}
-	nodetest.WaitFor(t, "data for every query of the dashboard", func() error {
+	harness.Eventually(t, harness.GiveUpAfter, "data for every query of the dashboard", func() error {
 		if err := users.step(); err != nil {
 			return err
 		}
@@ -355,7 +356,7 @@ func startPrometheus(t *testing.T, program string, targets []string) *prometheus
 		}
 	})
 	p := &prometheus{"http://" + address}
-	nodetest.WaitFor(t, "Prometheus", func() error {
+	harness.Eventually(t, harness.GiveUpAfter, "Prometheus", func() error {
 		select {
 		case <-ended:
 			t.Fatal("Prometheus has ended")

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
@@ -18,27 +19,27 @@ import (
 // requests a second, so that a few failures weigh much. TestRestart_RollingRefusesNobody_Long watches nodes without that setting.
 func TestRestart_FiresNoAlert_Long(t *testing.T) {
 	longtest.Skip(t)
-	program := needProgram(t, "prometheus")
+	program := harness.NeedProgram(t, "prometheus")
 	t.Parallel()
 	// Nodes stay members of a cluster of three, so only the last case lets them leave and join again.
 	for _, c := range []struct{ nodes, restarts int }{{3, 3}, {4, 2}} {
 		t.Run(fmt.Sprintf("%d nodes", c.nodes), func(t *testing.T) {
 			t.Parallel()
-			s := startSeller(t, c.nodes, "SLUICE_LEAVE_ON_STOP=true")
-			key := s.newKey(1, "", ampleQuota)
-			s.waitCleanStatus()
-			waitScrapes, wantNoAlert := s.watchAlerts(program)
+			s := harness.StartSeller(t, c.nodes, "SLUICE_LEAVE_ON_STOP=true")
+			key := s.NewKey(1, "", harness.AmpleQuota)
+			s.WaitCleanStatus()
+			waitScrapes, wantNoAlert := watchAlerts(s.Control, program)
 			var down atomic.Int64
-			end := s.sendLightLoad(key, &down)
+			end := sendLightLoad(s, key, &down)
 			defer end()
 			for node := 1; node <= c.restarts; node++ {
 				<-time.After(2 * time.Second) // as an operator waits
 				down.Store(int64(node))
-				s.end(syscall.SIGTERM, node)
+				s.End(syscall.SIGTERM, node)
 				<-time.After(10 * time.Second) // the time for which the node is down
-				s.start(node)
+				s.Start(node)
 				down.Store(0)
-				s.waitCleanStatus()
+				s.WaitCleanStatus()
 			}
 			waitScrapes()
 			end()
@@ -49,12 +50,12 @@ func TestRestart_FiresNoAlert_Long(t *testing.T) {
 
 // watchAlerts starts a Prometheus that scrapes all nodes. waitScrapes waits until it has scraped each node again.
 // wantNoAlert fails the test if anything since the start causes an alert.
-func (c control) watchAlerts(program string) (waitScrapes, wantNoAlert func()) {
-	t := c.t
+func watchAlerts(c harness.Control, program string) (waitScrapes, wantNoAlert func()) {
+	t := c.T
 	t.Helper()
 	var targets []string
-	for node := 1; node <= len(c.urls); node++ {
-		targets = append(targets, metricsAddress(t, c.cluster, node))
+	for node := 1; node <= len(c.URLs); node++ {
+		targets = append(targets, harness.MetricsAddress(t, c.Cluster, node))
 	}
 	p := startPrometheus(t, program, targets)
 	begun := time.Now()
@@ -62,7 +63,7 @@ func (c control) watchAlerts(program string) (waitScrapes, wantNoAlert func()) {
 		t.Helper()
 		// Scrapes are a second apart. This finds the second one from now, because a rate needs two samples.
 		scraped := fmt.Sprintf(`up == 1 and timestamp(up) >= %d / 1000`, time.Now().Add(time.Second).UnixMilli())
-		eventually(t, 3*readyWithin, "Prometheus has scraped every node again", func() error {
+		harness.Eventually(t, 3*harness.ReadyWithin, "Prometheus has scraped every node again", func() error {
 			if n, err := p.query(scraped); n != len(targets) {
 				return fmt.Errorf("got %d nodes, want %d (%v)", n, len(targets), err)
 			}
@@ -80,10 +81,10 @@ func (c control) watchAlerts(program string) (waitScrapes, wantNoAlert func()) {
 }
 
 // sendLightLoad sends 11 requests a second to the nodes that are not down, until end is called. The clients use at most 60 % of their limits.
-func (s *seller) sendLightLoad(key apiKey, down *atomic.Int64) (end func()) {
+func sendLightLoad(s *harness.Seller, key harness.APIKey, down *atomic.Int64) (end func()) {
 	var running sync.WaitGroup
 	stop := make(chan struct{})
-	every := func(pause time.Duration, r request) {
+	every := func(pause time.Duration, r harness.Request) {
 		running.Go(func() {
 			for {
 				select {
@@ -91,21 +92,21 @@ func (s *seller) sendLightLoad(key apiKey, down *atomic.Int64) (end func()) {
 				case <-stop:
 					return
 				}
-				node := 1 + rand.IntN(len(s.urls))
+				node := 1 + rand.IntN(len(s.URLs))
 				if node == int(down.Load()) {
-					node = 1 + node%len(s.urls)
+					node = 1 + node%len(s.URLs)
 				}
-				if res, err := send(s.urls[node-1], r); err != nil || res.status != http.StatusOK {
-					s.t.Logf("%s at node%d: got %v, %v", r.path, node, res, err)
+				if res, err := harness.Send(s.URLs[node-1], r); err != nil || res.Status != http.StatusOK {
+					s.T.Logf("%s at node%d: got %v, %v", r.Path, node, res, err)
 				}
 			}
 		})
 	}
-	check := func(algorithm string, limit, seconds int) request {
-		return request{method: "POST", path: "/api/v1/limits/check", key: key.secret,
-			body: object{"key": unique("light"), "limit": limit, "window_seconds": seconds, "algorithm": algorithm}}
+	check := func(algorithm string, limit, seconds int) harness.Request {
+		return harness.Request{Method: "POST", Path: "/api/v1/limits/check", Key: key.Secret,
+			Body: harness.Object{"key": harness.Unique("light"), "limit": limit, "window_seconds": seconds, "algorithm": algorithm}}
 	}
-	every(time.Second/3, request{path: "/api/v1/auth/verify", key: key.secret})
+	every(time.Second/3, harness.Request{Path: "/api/v1/auth/verify", Key: key.Secret})
 	every(time.Second/3, check("sliding_window", 5, 1))
 	every(time.Second/2, check("token_bucket", 4, 1))
 	every(time.Second, check("sliding_window", 100, 60))

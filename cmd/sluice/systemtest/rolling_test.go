@@ -1,7 +1,6 @@
 package systemtest
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -9,12 +8,13 @@ import (
 	"testing"
 	"time"
 
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
 // steadyClient sends evenly spaced checks, at 90 % of its limit.
 type steadyClient struct {
-	check         object
+	check         harness.Object
 	window        time.Duration
 	perWindow     int
 	sent, refused int
@@ -22,7 +22,7 @@ type steadyClient struct {
 
 // run sends until stop is closed. The function ask sends one check, and reports whether it was allowed. If the machine stalls, the
 // client does not catch up, so it never has more than perWindow checks in a window.
-func (c *steadyClient) run(stop <-chan struct{}, ask func(check object) bool) {
+func (c *steadyClient) run(stop <-chan struct{}, ask func(check harness.Object) bool) {
 	answered := make([]time.Time, c.perWindow)
 	pace := time.NewTicker(c.window / time.Duration(c.perWindow))
 	defer pace.Stop()
@@ -46,36 +46,25 @@ func (c *steadyClient) run(stop <-chan struct{}, ask func(check object) bool) {
 	}
 }
 
-// waitCleanStatus waits until the status at the first node shows no problem.
-func (c control) waitCleanStatus() {
-	c.t.Helper()
-	eventually(c.t, 3*readyWithin, "the status is clean", func() error {
-		if stdout, stderr, err := c.command(c.t, 1, "cluster", "status"); err != nil {
-			return fmt.Errorf("%w: %s%s", err, stdout, stderr)
-		}
-		return nil
-	})
-}
-
 // TestRestart_RollingRefusesNobody_Long restarts three nodes as docs/operate/nodes.md says. They are down for 4, 8 and 12 seconds.
 // No steady client is refused, and a real Prometheus fires no alert. Then each node is killed in turn.
 func TestRestart_RollingRefusesNobody_Long(t *testing.T) {
 	longtest.Skip(t)
-	program := needProgram(t, "prometheus")
+	program := harness.NeedProgram(t, "prometheus")
 	t.Parallel()
-	s := startSeller(t, 3, "SLUICE_LIMITS__ANONYMOUS__WINDOW="+longWindow(), "SLUICE_LIMITS__ANONYMOUS__LIMIT=100")
-	key := s.newKey(1, "", ampleQuota)
-	s.waitCleanStatus()
-	waitScrapes, wantNoAlert := s.watchAlerts(program)
+	s := harness.StartSeller(t, 3, "SLUICE_LIMITS__ANONYMOUS__WINDOW="+harness.LongWindow(), "SLUICE_LIMITS__ANONYMOUS__LIMIT=100")
+	key := s.NewKey(1, "", harness.AmpleQuota)
+	s.WaitCleanStatus()
+	waitScrapes, wantNoAlert := watchAlerts(s.Control, program)
 	var down atomic.Int64
-	endLightLoad := s.sendLightLoad(key, &down)
+	endLightLoad := sendLightLoad(s, key, &down)
 	defer endLightLoad()
-	ask := func(check object) bool {
+	ask := func(check harness.Object) bool {
 		node := 1 + rand.IntN(3)
 		if node == int(down.Load()) {
 			node = 1 + (node+rand.IntN(2))%3
 		}
-		allowed, err := s.checkMany(node, key, check)
+		allowed, err := s.CheckMany(node, key, check)
 		if err != nil {
 			t.Errorf("%v at node%d: %v", check, node, err)
 		} else if allowed == 0 {
@@ -92,7 +81,7 @@ func TestRestart_RollingRefusesNobody_Long(t *testing.T) {
 		for _, algorithm := range []string{"fixed_window", "sliding_window", "token_bucket"} {
 			for _, r := range []struct{ limit, seconds int }{{20, 1}, {100, 60}, {10, 60}} {
 				c := &steadyClient{
-					check:  object{"key": unique("steady"), "limit": r.limit, "window_seconds": r.seconds, "algorithm": algorithm},
+					check:  harness.Object{"key": harness.Unique("steady"), "limit": r.limit, "window_seconds": r.seconds, "algorithm": algorithm},
 					window: time.Duration(r.seconds) * time.Second, perWindow: r.limit * 9 / 10,
 				}
 				clients = append(clients, c)
@@ -105,16 +94,16 @@ func TestRestart_RollingRefusesNobody_Long(t *testing.T) {
 		<-time.After(3 * time.Second) // as an operator waits
 		down.Store(int64(node))
 		stopping := time.Now()
-		s.end(syscall.SIGTERM, node)
+		s.End(syscall.SIGTERM, node)
 		stopped := time.Since(stopping)
 		if node == 1 {
 			begin() // these clients are new to the stopped node
 		}
 		<-time.After(time.Duration(node) * 4 * time.Second) // the time for which the node is down
 		starting := time.Now()
-		s.start(node)
+		s.Start(node)
 		down.Store(0)
-		s.waitCleanStatus()
+		s.WaitCleanStatus()
 		t.Logf("node%d: stopped in %v, clean status %v after its start", node, stopped, time.Since(starting))
 	}
 	waitScrapes()
@@ -128,26 +117,26 @@ func TestRestart_RollingRefusesNobody_Long(t *testing.T) {
 	}
 	t.Logf("%d checks", sent)
 	wantNoAlert()
-	s.killInTurn()
+	killInTurn(s.Control)
 }
 
 // killInTurn spends 20 of an anonymous limit of 100, then kills each node and starts it again. At least 60 of the other 80 must pass.
-func (c control) killInTurn() {
-	t := c.t
-	r := request{path: "/api/v1/auth/verify", address: newAddress()}
+func killInTurn(c harness.Control) {
+	t := c.T
+	r := harness.Request{Path: "/api/v1/auth/verify", Address: harness.NewAddress()}
 	for i := range 20 {
-		if !passes(t, c.urls[i%3], r) {
+		if !harness.Passes(t, c.URLs[i%3], r) {
 			t.Fatalf("request %d of the first twenty is refused", i+1)
 		}
 	}
 	for node := 1; node <= 3; node++ {
-		c.end(syscall.SIGKILL, node)
-		c.startNode(t, node)
-		c.waitReadyz(t, node, 2*readyWithin)
+		c.End(syscall.SIGKILL, node)
+		c.StartNode(t, node)
+		c.WaitReadyz(t, node, 2*harness.ReadyWithin)
 	}
 	admitted, refused := 0, 0
 	for i := 0; refused < 12; i++ {
-		if passes(t, c.urls[i%3], r) {
+		if harness.Passes(t, c.URLs[i%3], r) {
 			admitted++
 			refused = 0
 		} else {

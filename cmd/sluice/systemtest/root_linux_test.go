@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
@@ -34,7 +35,7 @@ func newUsersNode(t *testing.T) *usersNode {
 	}
 	t.Parallel()
 	port, err := sluicetest.Ports(3)
-	n := &usersNode{t: t, url: "http://" + loopbackAt(port)}
+	n := &usersNode{t: t, url: "http://" + harness.LoopbackAt(port)}
 	n.dir, n.program = programForAllUsers(t)
 	n.config, n.home, n.secret = filepath.Join(n.dir, "node.toml"), filepath.Join(n.dir, "home"), filepath.Join(n.dir, "cluster.secret")
 	n.data = filepath.Join(n.home, "data")
@@ -45,7 +46,7 @@ peer.listen = %[2]q
 gossip.listen = %[3]q
 admin.listen = "unix:home/admin.sock"
 secrets = { cluster_file = "cluster.secret", key_file = "key.secret" }
-`, loopbackAt(port), loopbackAt(port+1), loopbackAt(port+2))
+`, harness.LoopbackAt(port), harness.LoopbackAt(port+1), harness.LoopbackAt(port+2))
 	n.do(err, os.Mkdir(n.home, 0o700), os.Chown(n.home, serviceUser, serviceUser), os.WriteFile(n.config, []byte(text), 0o600), os.Chmod(n.config, 0o644))
 	for _, path := range []string{n.secret, filepath.Join(n.dir, "key.secret")} {
 		n.do(os.WriteFile(path, []byte(n.must("secret", "new")), 0o600), os.Chown(path, serviceUser, serviceUser))
@@ -64,7 +65,7 @@ func (n *usersNode) do(errs ...error) {
 // run runs a command as root, with root's group among its supplementary ones.
 func (n *usersNode) run(args ...string) (string, error) {
 	cmd := exec.CommandContext(n.t.Context(), n.program, args...)
-	cmd.Env, cmd.SysProcAttr = cleanEnvironment(), &syscall.SysProcAttr{Credential: &syscall.Credential{Groups: []uint32{0}}}
+	cmd.Env, cmd.SysProcAttr = harness.CleanEnvironment(), &syscall.SysProcAttr{Credential: &syscall.Credential{Groups: []uint32{0}}}
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
@@ -81,16 +82,16 @@ func (n *usersNode) must(args ...string) string {
 // start runs the node as a user, and waits until it is ready.
 func (n *usersNode) start(uid uint32, variables ...string) (stop func(syscall.Signal)) {
 	n.t.Helper()
-	var log lockedBuffer
+	var log harness.LockedBuffer
 	cmd := exec.CommandContext(n.t.Context(), n.program, "node", "--with-parent", "--config", n.config)
-	cmd.Env, cmd.Stderr = append(cleanEnvironment(), variables...), &log
+	cmd.Env, cmd.Stderr = append(harness.CleanEnvironment(), variables...), &log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uid, Gid: uid}}
 	_, err := cmd.StdinPipe()
 	n.do(err, cmd.Start())
 	n.t.Cleanup(func() { cmd.Wait() })
-	eventually(n.t, 3*readyWithin, "the node is ready", func() error {
-		res, err := send(n.url, request{path: "/readyz"})
-		if err != nil || res.status != http.StatusOK {
+	harness.Eventually(n.t, 3*harness.ReadyWithin, "the node is ready", func() error {
+		res, err := harness.Send(n.url, harness.Request{Path: "/readyz"})
+		if err != nil || res.Status != http.StatusOK {
 			return fmt.Errorf("got %v, %v\n%s", res, err, log.String())
 		}
 		return nil
@@ -111,7 +112,7 @@ func (n *usersNode) wantAllTheUsers(private string) {
 		if stat := info.Sys().(*syscall.Stat_t); stat.Uid != serviceUser {
 			n.t.Errorf("%s belongs to %d", path, stat.Uid)
 		}
-		if private != "" && info.Size() == int64(len(private)) && bytes.Equal(read(n.t, path), []byte(private)) {
+		if private != "" && info.Size() == int64(len(private)) && bytes.Equal(harness.ReadFile(n.t, path), []byte(private)) {
 			n.t.Errorf("%s is a copy of root's file", path)
 		}
 		return nil
@@ -181,8 +182,8 @@ func TestRoot_NodeLeavesTheServiceWorking_Long(t *testing.T) {
 	variables := []string{"SLUICE_ACCESS_LOG__PATH=" + log, "SLUICE_BACKUP__DIR=" + backups}
 	wantLogged := func(path string) {
 		t.Helper()
-		must(t, n.url, request{path: path}, http.StatusNotFound)
-		eventually(t, readyWithin, "the access log has "+path, func() error {
+		harness.Must(t, n.url, harness.Request{Path: path}, http.StatusNotFound)
+		harness.Eventually(t, harness.ReadyWithin, "the access log has "+path, func() error {
 			if text, err := os.ReadFile(log); err != nil || !bytes.Contains(text, []byte(path)) {
 				return fmt.Errorf("got %q, %v", text, err)
 			}
@@ -195,7 +196,7 @@ func TestRoot_NodeLeavesTheServiceWorking_Long(t *testing.T) {
 	}
 	stop := n.start(0, variables...)
 	wantLogged("/as-root")
-	eventually(t, readyWithin, "a backup is written", func() error {
+	harness.Eventually(t, harness.ReadyWithin, "a backup is written", func() error {
 		if found, err := filepath.Glob(filepath.Join(backups, "*.backup")); err != nil || len(found) == 0 {
 			return fmt.Errorf("got %v, %v", found, err)
 		}

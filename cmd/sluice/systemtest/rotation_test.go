@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
@@ -21,17 +22,19 @@ func TestRunbook_Restarts_Long(t *testing.T) {
 	put := func(name string, lines ...string) {
 		t.Helper()
 		for node := 1; node <= 3; node++ {
-			writeExample(t, filepath.Join(r.folder(node), name), strings.Join(lines, "\n"))
+			harness.WriteExample(t, filepath.Join(r.folder(node), name), strings.Join(lines, "\n"))
 		}
 	}
-	call := request{path: "/orders", key: r.newKey().secret}
+	call := harness.Request{Path: "/orders", Key: r.newKey().Secret}
 	secret := func() string { return strings.TrimSpace(r.do("sluice secret new", 0, "^slsec_")) }
-	file := func(name string) string { return strings.TrimSpace(string(read(t, filepath.Join(r.machine, name)))) }
+	file := func(name string) string {
+		return strings.TrimSpace(string(harness.ReadFile(t, filepath.Join(r.machine, name))))
+	}
 	step := func(what string) {
 		t.Helper()
 		before := strings.Count(r.nodeLogs(), "configuration reloaded")
-		r.signal(syscall.SIGHUP, 1, 2, 3)
-		eventually(t, readyWithin, "every node has read its files", func() error {
+		r.Signal(syscall.SIGHUP, 1, 2, 3)
+		harness.Eventually(t, harness.ReadyWithin, "every node has read its files", func() error {
 			said := r.nodeLogs()
 			if strings.Contains(said, "not reloaded") {
 				t.Fatalf("%s: %s", what, said)
@@ -41,7 +44,7 @@ func TestRunbook_Restarts_Long(t *testing.T) {
 			}
 			return nil
 		})
-		r.restart(1, 2, 3)
+		r.Restart(1, 2, 3)
 		t.Logf("%s: all nodes have started again", what)
 	}
 
@@ -68,7 +71,7 @@ func TestRunbook_Restarts_Long(t *testing.T) {
 	step("the new ones are in use")
 
 	r.do("sluice cluster keyring remove OLDKEY", 0, "is removed")
-	eventually(t, 12*readyWithin, "the old key is not needed any more", func() error {
+	harness.Eventually(t, 12*harness.ReadyWithin, "the old key is not needed any more", func() error {
 		out, _ := r.try("sluice secret status")
 		if !strings.Contains(out, "not needed any more") {
 			return fmt.Errorf("%s", out)
@@ -78,20 +81,20 @@ func TestRunbook_Restarts_Long(t *testing.T) {
 	put("previous.secret", "")
 	step("the old ones are gone")
 	r.do("sluice secret status", 0, `(?s)(yes +\w{16}\n.*){3}`)
-	must(t, r.urls[0], call, http.StatusOK)
+	harness.Must(t, r.URLs[0], call, http.StatusOK)
 	r.newUser()
 }
 
 // nodeLogs is what all nodes have logged.
 func (r *runbook) nodeLogs() string {
-	r.t.Helper()
-	paths, err := filepath.Glob(filepath.Join(r.dir, "*.log"))
+	r.T.Helper()
+	paths, err := filepath.Glob(filepath.Join(r.Dir, "*.log"))
 	if err != nil {
-		r.t.Fatal(err)
+		r.T.Fatal(err)
 	}
 	var said strings.Builder
 	for _, path := range paths {
-		said.Write(read(r.t, path))
+		said.Write(harness.ReadFile(r.T, path))
 	}
 	return said.String()
 }

@@ -21,6 +21,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
@@ -52,25 +53,25 @@ func TestScale_Accounts_Long(t *testing.T) {
 	if dir == "" {
 		dir = t.TempDir()
 	}
-	secret, _, err := offline(t, "secret", "new")
+	secret, _, err := harness.Offline(t, "secret", "new")
 	if err != nil {
 		t.Fatal(err)
 	}
 	settings := append([]string{
 		"SLUICE_SECRETS__KEY=" + strings.TrimSpace(secret), "SLUICE_LIMITS__ANONYMOUS__LIMIT=1000000",
 		`SLUICE_AUTH__IMPORTED_KEY_PREFIXES=["moved_"]`,
-	}, wide...)
+	}, harness.Wide...)
 	s := &scaleRun{t: t, n: n, strict: n >= promisedAccounts}
 	lines := filepath.Join(dir, "accounts.ndjson")
 	if err := writeAccounts(lines, n); err != nil {
 		t.Fatal(err)
 	}
-	o := options{nodes: *scaleNodes, dir: filepath.Join(dir, "nodes"), variables: settings}
-	s.adopt(startCluster(t, o))
+	o := harness.Options{Nodes: *scaleNodes, Dir: filepath.Join(dir, "nodes"), Variables: settings}
+	s.adopt(harness.StartCluster(t, o))
 
 	s.phase("import", func() {
 		begun := time.Now()
-		if stdout, stderr, err := s.c.command(t, *scaleNodes, "import", lines); err != nil {
+		if stdout, stderr, err := s.c.Command(t, *scaleNodes, "import", lines); err != nil {
 			t.Fatalf("import: %v\n%s%s", err, stdout, stderr)
 		}
 		rate := float64(2*n) / time.Since(begun).Seconds()
@@ -79,17 +80,17 @@ func TestScale_Accounts_Long(t *testing.T) {
 			t.Errorf("%.0f rows a second, want %d", rate, promisedRows)
 		}
 	})
-	before := s.c.contents(t, 1)
+	before := s.c.Contents(t, 1)
 	if before.Sections[0].Records != uint64(n) {
 		t.Errorf("%d users, want %d", before.Sections[0].Records, n)
 	}
-	maker := register(t, s.c.urls[0])
+	maker := harness.Register(t, s.c.URLs[0])
 
 	backup := filepath.Join(dir, "all.backup")
 	s.phase("backup", func() {
 		s.underLoad(maker, promisedSnapshot, func() {
 			begun := time.Now()
-			if stdout, stderr, err := s.c.command(t, *scaleNodes, "backup", backup); err != nil {
+			if stdout, stderr, err := s.c.Command(t, *scaleNodes, "backup", backup); err != nil {
 				t.Fatalf("backup: %v\n%s%s", err, stdout, stderr)
 			}
 			s.within("a backup", time.Since(begun), promisedSnapshot)
@@ -102,41 +103,41 @@ func TestScale_Accounts_Long(t *testing.T) {
 	if s.strict {
 		interval = "8s"
 	}
-	o.variables = append(o.variables, "SLUICE_RAFT__SNAPSHOT_THRESHOLD=16", "SLUICE_RAFT__SNAPSHOT_INTERVAL="+interval)
+	o.Variables = append(o.Variables, "SLUICE_RAFT__SNAPSHOT_THRESHOLD=16", "SLUICE_RAFT__SNAPSHOT_INTERVAL="+interval)
 	s.phase("snapshot", func() {
 		s.restart(o)
 		s.underLoad(maker, promisedSnapshot, func() { s.within("a snapshot of Raft's", s.raftSnapshot(), promisedSnapshot) })
 	})
 	s.phase("start after a kill", func() {
 		for node := range *scaleNodes {
-			s.c.kill(t, node+1)
+			s.c.Kill(t, node+1)
 		}
 		begun := time.Now()
 		for node := range *scaleNodes {
-			s.pids[node] = s.c.startNode(t, node+1).Process.Pid
+			s.pids[node] = s.c.StartNode(t, node+1).Process.Pid
 		}
 		for node := range *scaleNodes {
-			s.c.waitReadyz(t, node+1, time.Minute)
+			s.c.WaitReadyz(t, node+1, time.Minute)
 		}
 		s.within("the start after a kill", time.Since(begun), promisedStart)
 	})
-	want := s.c.contents(t, 1)
+	want := s.c.Contents(t, 1)
 
 	s.phase("restore", func() {
 		after := filepath.Join(dir, "later.backup")
-		if stdout, stderr, err := s.c.command(t, 1, "backup", after); err != nil {
+		if stdout, stderr, err := s.c.Command(t, 1, "backup", after); err != nil {
 			t.Fatalf("backup: %v\n%s%s", err, stdout, stderr)
 		}
-		into := startCluster(t, options{nodes: 1, dir: filepath.Join(dir, "into"), variables: settings})
+		into := harness.StartCluster(t, harness.Options{Nodes: 1, Dir: filepath.Join(dir, "into"), Variables: settings})
 		begun := time.Now()
-		if stdout, stderr, err := into.command(t, 1, "restore", after); err != nil {
+		if stdout, stderr, err := into.Command(t, 1, "restore", after); err != nil {
 			t.Fatalf("restore: %v\n%s%s", err, stdout, stderr)
 		}
 		t.Logf("restored into a new cluster in %v", time.Since(begun).Round(time.Millisecond))
-		if got := into.contents(t, 1); got.ContentHash != want.ContentHash {
+		if got := into.Contents(t, 1); got.ContentHash != want.ContentHash {
 			t.Errorf("content hash %s after the restore, want %s", got.ContentHash, want.ContentHash)
 		}
-		memory := memoryOf(t, into.pid(t, 1))
+		memory := harness.MemoryOf(t, into.PID(t, 1))
 		t.Logf("restored into: %v", memory)
 	})
 }
@@ -171,17 +172,17 @@ func movedKey(i int) string {
 // scaleRun is one run of TestScale_Accounts_Long.
 type scaleRun struct {
 	t      *testing.T
-	c      *cluster
+	c      *harness.Cluster
 	pids   []int // of the nodes
 	n      int
 	strict bool // the figures are held against the promises
 }
 
-func (s *scaleRun) adopt(c *cluster) {
+func (s *scaleRun) adopt(c *harness.Cluster) {
 	s.t.Helper()
-	s.c, s.pids = c, make([]int, len(c.urls))
+	s.c, s.pids = c, make([]int, len(c.URLs))
 	for i := range s.pids {
-		s.pids[i] = c.pid(s.t, i+1)
+		s.pids[i] = c.PID(s.t, i+1)
 	}
 }
 
@@ -208,39 +209,39 @@ func (s *scaleRun) phase(name string, step func()) {
 		if pid != pids[i] {
 			spent[i] = 0
 		}
-		memory := memoryOf(s.t, pid)
+		memory := harness.MemoryOf(s.t, pid)
 		s.t.Logf("%s: node%d used %v of processor time in %v; %v; disk %s", name, i+1, (cpuOf(s.t, pid) - spent[i]).Round(10*time.Millisecond), took.Round(time.Millisecond), memory,
-			mebibytes(diskOf(s.t, filepath.Join(s.c.dir, fmt.Sprintf("node%d", i+1)))))
-		if s.strict && memory.resident > promisedMemory {
-			s.t.Errorf("%s: node%d holds %s of memory, want %s at most", name, i+1, mebibytes(memory.resident), mebibytes(promisedMemory))
+			harness.Mebibytes(diskOf(s.t, filepath.Join(s.c.Dir, fmt.Sprintf("node%d", i+1)))))
+		if s.strict && memory.Resident > promisedMemory {
+			s.t.Errorf("%s: node%d holds %s of memory, want %s at most", name, i+1, harness.Mebibytes(memory.Resident), harness.Mebibytes(promisedMemory))
 		}
 	}
 	s.t.Logf("%s: the machine's processors were busy %.0f %% of the time, with all that ran on it", name, 100*busy.Seconds()/total.Seconds())
 }
 
 // restart ends the nodes as an operator would and starts them again.
-func (s *scaleRun) restart(o options) {
+func (s *scaleRun) restart(o harness.Options) {
 	s.t.Helper()
-	o.port = s.c.port
-	s.c.stop()
-	s.adopt(startCluster(s.t, o))
-	s.within("the start", s.c.took, promisedStart)
+	o.Port = s.c.Port
+	s.c.Stop()
+	s.adopt(harness.StartCluster(s.t, o))
+	s.within("the start", s.c.Took, promisedStart)
 }
 
 // underLoad verifies keys and makes keys while work runs, and says how long the longest of each took, beside that of a
 // time before the work.
-func (s *scaleRun) underLoad(maker account, patience time.Duration, work func()) {
+func (s *scaleRun) underLoad(maker harness.Account, patience time.Duration, work func()) {
 	s.t.Helper()
 	var working, stop atomic.Bool
 	var reads, writes stalls
 	var clients sync.WaitGroup
-	client := func(kind *stalls, next func(i int) (request, int)) {
+	client := func(kind *stalls, next func(i int) (harness.Request, int)) {
 		clients.Go(func() {
 			for i := 0; !stop.Load(); i++ {
 				r, want := next(i)
 				begun, during := time.Now(), working.Load()
-				res, err := send(s.c.urls[i%len(s.c.urls)], r)
-				if err == nil && res.status != want {
+				res, err := harness.Send(s.c.URLs[i%len(s.c.URLs)], r)
+				if err == nil && res.Status != want {
 					err = fmt.Errorf("got %v, want %d", res, want)
 				}
 				kind.add(during || working.Load(), time.Since(begun), err)
@@ -248,12 +249,12 @@ func (s *scaleRun) underLoad(maker account, patience time.Duration, work func())
 		})
 	}
 	for w := range 2 {
-		client(&reads, func(i int) (request, int) {
-			return request{path: "/api/v1/auth/verify", key: movedKey((i*7919 + w*104729) % s.n)}, http.StatusOK
+		client(&reads, func(i int) (harness.Request, int) {
+			return harness.Request{Path: "/api/v1/auth/verify", Key: movedKey((i*7919 + w*104729) % s.n)}, http.StatusOK
 		})
-		client(&writes, func(i int) (request, int) {
-			return request{method: "POST", path: "/api/v1/api-keys", token: maker.token, address: maker.address,
-				body: map[string]any{"name": fmt.Sprint("k", w, i), "organization_id": maker.organization, "scopes": []string{"triggers:read"}}}, http.StatusCreated
+		client(&writes, func(i int) (harness.Request, int) {
+			return harness.Request{Method: "POST", Path: "/api/v1/api-keys", Token: maker.Token, Address: maker.Address,
+				Body: map[string]any{"name": fmt.Sprint("k", w, i), "organization_id": maker.Organization, "scopes": []string{"triggers:read"}}}, http.StatusCreated
 		})
 	}
 	defer func() { stop.Store(true); clients.Wait() }()
@@ -303,10 +304,10 @@ func (s *stalls) add(during bool, took time.Duration, err error) {
 // name until it is whole.
 func (s *scaleRun) raftSnapshot() time.Duration {
 	s.t.Helper()
-	dir := filepath.Join(s.c.dir, "node1", "raft", "snapshots")
+	dir := filepath.Join(s.c.Dir, "node1", "raft", "snapshots")
 	var begun time.Time
 	var took time.Duration
-	eventually(s.t, 2*promisedSnapshot, "Raft has taken a snapshot", func() error {
+	harness.Eventually(s.t, 2*promisedSnapshot, "Raft has taken a snapshot", func() error {
 		open, err := filepath.Glob(filepath.Join(dir, "*.tmp"))
 		if err != nil {
 			return err
@@ -324,44 +325,6 @@ func (s *scaleRun) raftSnapshot() time.Duration {
 		return nil
 	})
 	return took
-}
-
-// memory is what a process holds of it, in bytes.
-type memory struct{ resident, own, mapped, peak int64 }
-
-func (m memory) String() string {
-	return fmt.Sprintf("resident %s (own %s, pages of files %s), at most %s", mebibytes(m.resident), mebibytes(m.own), mebibytes(m.mapped), mebibytes(m.peak))
-}
-
-func mebibytes(n int64) string { return fmt.Sprintf("%d MiB", n>>20) }
-
-func memoryOf(t *testing.T, pid int) (m memory) {
-	t.Helper()
-	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for line := range strings.Lines(string(data)) {
-		fields := strings.Fields(line)
-		if len(fields) != 3 || fields[2] != "kB" {
-			continue
-		}
-		kib, err := strconv.ParseInt(fields[1], 10, 64)
-		if err != nil {
-			t.Fatal(err)
-		}
-		switch fields[0] {
-		case "VmRSS:":
-			m.resident = kib << 10
-		case "RssAnon:":
-			m.own = kib << 10
-		case "RssFile:":
-			m.mapped = kib << 10
-		case "VmHWM:":
-			m.peak = kib << 10
-		}
-	}
-	return m
 }
 
 // ticks is the unit of times in /proc: USER_HZ is 100 wherever Linux runs Go.

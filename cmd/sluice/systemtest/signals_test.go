@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/node"
 )
 
@@ -28,10 +29,10 @@ func reading(t *testing.T) (cmd *exec.Cmd, stderr *bufio.Reader, closeStderr fun
 	if err := syscall.Mkfifo(path, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), stopWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), harness.StopWithin)
 	t.Cleanup(cancel)
-	cmd = exec.CommandContext(ctx, binary, "node", "--config", path)
-	cmd.Env = cleanEnvironment()
+	cmd = exec.CommandContext(ctx, harness.Binary(), "node", "--config", path)
+	cmd.Env = harness.CleanEnvironment()
 	pipe, err := cmd.StderrPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -92,7 +93,7 @@ func TestSignals_Node(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if res, err := send(url, request{path: "/livez"}); err != nil || res.status != 200 {
+		if res, err := harness.Send(url, harness.Request{Path: "/livez"}); err != nil || res.Status != 200 {
 			t.Errorf("after the log's reader has gone: %v, %v", res, err)
 		}
 		cmd.Process.Signal(syscall.SIGTERM)

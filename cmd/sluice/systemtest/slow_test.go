@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"sluice/authapi/apitest/authtest"
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
@@ -21,21 +22,21 @@ func TestSlowClients_Long(t *testing.T) {
 		// bound is for the p99 of the good client. A request that had to wait for a slow connection would take up to readTimeout.
 		bound = readTimeout / 8
 	)
-	c := startCluster(t, options{variables: []string{
+	c := harness.StartCluster(t, harness.Options{Variables: []string{
 		"SLUICE_HTTP__READ_TIMEOUT=" + readTimeout.String(), "SLUICE_LIMITS__ANONYMOUS__LIMIT=10000000", "SLUICE_TRUSTED_PROXIES=",
 		"SLUICE_LIMITS__SIGN_IN__LIMIT=10000000", // or a 429 would end most slow sign-ins at once
 	}})
 	ask := func() time.Duration {
 		at := time.Now()
-		res, err := send(c.urls[0], request{path: "/api/v1/auth/verify"})
-		if err != nil || res.status != http.StatusOK {
+		res, err := harness.Send(c.URLs[0], harness.Request{Path: "/api/v1/auth/verify"})
+		if err != nil || res.Status != http.StatusOK {
 			t.Fatalf("a good client got %v, %v", res, err)
 		}
 		return time.Since(at)
 	}
-	attack := authtest.StartSlowAttack(strings.TrimPrefix(c.urls[0], "http://"), connections)
+	attack := authtest.StartSlowAttack(strings.TrimPrefix(c.URLs[0], "http://"), connections)
 	t.Cleanup(attack.Stop)
-	eventually(t, 2*readyWithin, "most slow connections are open", func() error {
+	harness.Eventually(t, 2*harness.ReadyWithin, "most slow connections are open", func() error {
 		if n := attack.Open(); n < connections*9/10 {
 			return fmt.Errorf("%d are open", n)
 		}

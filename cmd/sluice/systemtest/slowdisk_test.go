@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
@@ -60,18 +61,18 @@ func TestSlowDisk_Long(t *testing.T) {
 
 func (f diskFault) try(t *testing.T, lasts time.Duration) {
 	c, clients := startOnDisks(t, lasts)
-	leader := c.leader(t)
+	leader := c.Leader(t)
 	if leader == 0 {
 		t.Fatal("no node leads")
 	}
 	slow := map[string][]int{"leader": {leader}, "follower": {leader%3 + 1}, "all": {1, 2, 3}}[f.who]
 	setDelay := func(delay time.Duration) {
 		for _, node := range slow {
-			c.disks[node].SetOneIn(f.oneIn)
-			c.disks[node].SetDelay(delay)
+			c.Disks[node].SetOneIn(f.oneIn)
+			c.Disks[node].SetDelay(delay)
 		}
 	}
-	term := func() string { return string(termMetric.Find(scrape(t, c, leader))) }
+	term := func() string { return string(termMetric.Find(harness.Scrape(t, c, leader))) }
 	termBefore := term()
 	setDelay(f.delay)
 	defer setDelay(0)
@@ -83,14 +84,14 @@ func (f diskFault) try(t *testing.T, lasts time.Duration) {
 	for _, client := range clients {
 		client.judge(t, f.who == "all")
 	}
-	now := c.leader(t)
+	now := c.Leader(t)
 	if now == 0 || (now != leader) != (f.who == "leader") {
 		t.Fatalf("node%d led before, and node%d leads now", leader, now)
 	}
 	if got := term(); got == "" || f.who != "leader" && got != termBefore {
 		t.Errorf("the leader reports %q, want no election since %q", got, termBefore)
 	}
-	status, _, _ := c.command(t, now, "cluster", "status")
+	status, _, _ := c.Command(t, now, "cluster", "status")
 	t.Log(status)
 	for node := 1; node <= 3; node++ {
 		named := slices.ContainsFunc(strings.Split(status, "\n"), func(line string) bool {
@@ -101,13 +102,13 @@ func (f diskFault) try(t *testing.T, lasts time.Duration) {
 		}
 		// The alert SluiceNodeNotReady pages for this value.
 		alone := named && f.who != "all"
-		if alone && !bytes.Contains(scrape(t, c, node), []byte("\nsluice_ready 0\n")) {
+		if alone && !bytes.Contains(harness.Scrape(t, c, node), []byte("\nsluice_ready 0\n")) {
 			t.Errorf("sluice_ready of node%d is 1, want 0", node)
 		}
 	}
 	setDelay(0)
-	eventually(t, 3*readyWithin, "the status is clean", func() error {
-		if stdout, _, err := c.command(t, now, "cluster", "status"); err != nil {
+	harness.Eventually(t, 3*harness.ReadyWithin, "the status is clean", func() error {
+		if stdout, _, err := c.Command(t, now, "cluster", "status"); err != nil {
 			return fmt.Errorf("%w: %s", err, stdout)
 		}
 		return nil
@@ -115,16 +116,16 @@ func (f diskFault) try(t *testing.T, lasts time.Duration) {
 }
 
 // startOnDisks starts three nodes and the proxies, and returns a client for each proxy and kind of request.
-func startOnDisks(t *testing.T, lasts time.Duration) (*cluster, []*diskClient) {
-	p := &protected{app: startApp(t)}
-	c := startCluster(t, options{variables: []string{
+func startOnDisks(t *testing.T, lasts time.Duration) (*harness.Cluster, []*diskClient) {
+	p := &harness.Protected{App: harness.StartApp(t)}
+	c := harness.StartCluster(t, harness.Options{Variables: []string{
 		fmt.Sprintf(`SLUICE_ROUTES=[
 		  { name = "open", path = "/open", upstreams = [%[1]q], rules = [{ methods = ["*"], anonymous = true }] },
 		  { name = "rate", path = "/rate", upstreams = [%[1]q], rules = [{ methods = ["*"], scopes = ["triggers:read"] }] },
 		  { name = "quota", path = "/quota", upstreams = [%[1]q], rules = [{ methods = ["*"], scopes = ["triggers:read"] }] },
 		  { name = "small", path = "/small", upstreams = [%[1]q], rules = [{ methods = ["*"], scopes = ["triggers:read"] }] },
 		  { name = "balance", path = "/balance", upstreams = [%[1]q], rules = [{ methods = ["*"], scopes = ["triggers:read"] }] },
-		]`, "http://"+p.app.address),
+		]`, "http://"+p.App.Address),
 		`SLUICE_LIMITS__POLICIES=[
 		  { name = "monthly", by = ["owner"], routes = ["quota"], limit = 300, window = "month" },
 		  { name = "small", by = ["owner"], routes = ["small"], limit = 20, window = "month" },
@@ -133,59 +134,59 @@ func startOnDisks(t *testing.T, lasts time.Duration) (*cluster, []*diskClient) {
 		"SLUICE_LIMITS__API_KEY__LIMIT=300", "SLUICE_LIMITS__USER__LIMIT=10000", "SLUICE_LIMITS__ANONYMOUS__LIMIT=10000",
 		"SLUICE_TRUSTED_PROXIES=127.0.0.1",
 	}})
-	p.cluster, p.owner = c, register(t, c.urls[0])
-	c.stop()
-	c.disks = map[int]*sluicetest.Disk{1: {}, 2: {}, 3: {}}
-	for node := range c.disks {
-		c.startNode(t, node)
+	p.Cluster, p.Owner = c, harness.Register(t, c.URLs[0])
+	c.Stop()
+	c.Disks = map[int]*sluicetest.Disk{1: {}, 2: {}, 3: {}}
+	for node := range c.Disks {
+		c.StartNode(t, node)
 	}
-	for node := range c.disks {
-		c.waitReadyz(t, node, 3*readyWithin)
+	for node := range c.Disks {
+		c.WaitReadyz(t, node, 3*harness.ReadyWithin)
 	}
-	c.operate(t, 1, "org", "set-seller", p.owner.organization)
+	c.Operate(t, 1, "org", "set-seller", p.Owner.Organization)
 	var clients []*diskClient
-	for _, kind := range proxyFiles() {
-		if slices.Contains([]string{"nginx", "HAProxy"}, strings.TrimPrefix(kind.name, "gateway ")) {
+	for _, kind := range harness.ProxyFiles() {
+		if slices.Contains([]string{"nginx", "HAProxy"}, strings.TrimPrefix(kind.Name, "gateway ")) {
 			clients = append(clients, newDiskClients(t, p, kind, lasts)...)
 		}
 	}
 	return c, clients
 }
 
-func newDiskClients(t *testing.T, p *protected, proxy proxyKind, lasts time.Duration) (clients []*diskClient) {
-	base, url, customer := p.cluster.urls[0], proxy.start(t, p, false), unique("customer")
-	service := p.owner.newKey(t, base, 0, "balances:*").secret
-	newBalance := func(owner string) request {
-		return request{method: "POST", path: "/api/v1/balances", key: service, body: map[string]any{"policy": "credits", "owner": owner}}
+func newDiskClients(t *testing.T, p *harness.Protected, proxy harness.ProxyKind, lasts time.Duration) (clients []*diskClient) {
+	base, url, customer := p.Cluster.URLs[0], proxy.Start(t, p, false), harness.Unique("customer")
+	service := p.Owner.NewKey(t, base, 0, "balances:*").Secret
+	newBalance := func(owner string) harness.Request {
+		return harness.Request{Method: "POST", Path: "/api/v1/balances", Key: service, Body: map[string]any{"policy": "credits", "owner": owner}}
 	}
 	newKey := func(owner string) string {
-		return must(t, base, request{method: "POST", path: "/api/v1/api-keys", token: p.owner.token, body: map[string]any{
-			"name": unique("key"), "organization_id": p.owner.organization, "scopes": []string{"triggers:read"}, "owner": owner,
-		}}, http.StatusCreated).field(t, "key")
+		return harness.Must(t, base, harness.Request{Method: "POST", Path: "/api/v1/api-keys", Token: p.Owner.Token, Body: map[string]any{
+			"name": harness.Unique("key"), "organization_id": p.Owner.Organization, "scopes": []string{"triggers:read"}, "owner": owner,
+		}}, http.StatusCreated).Field(t, "key")
 	}
 	for _, kind := range []string{"rate", "quota", "balance"} {
 		key := newKey(customer)
-		next := func() request { return request{path: "/" + kind, key: key} }
-		clients = append(clients, &diskClient{proxy: proxy.name, kind: kind, url: url, pace: diskPace, next: next})
+		next := func() harness.Request { return harness.Request{Path: "/" + kind, Key: key} }
+		clients = append(clients, &diskClient{proxy: proxy.Name, kind: kind, url: url, pace: diskPace, next: next})
 	}
-	id := must(t, base, newBalance(customer), http.StatusCreated).field(t, "id")
-	must(t, base, request{method: "POST", path: "/api/v1/balances/" + id + "/grants", key: service, body: map[string]any{
-		"amount": 300, "reference": unique("order"),
+	id := harness.Must(t, base, newBalance(customer), http.StatusCreated).Field(t, "id")
+	harness.Must(t, base, harness.Request{Method: "POST", Path: "/api/v1/balances/" + id + "/grants", Key: service, Body: map[string]any{
+		"amount": 300, "reference": harness.Unique("order"),
 	}}, http.StatusCreated)
-	if proxy.gateway {
-		next := func() request { return newBalance(unique("customer")) }
-		clients = append(clients, &diskClient{proxy: proxy.name, kind: "write", url: url, pace: diskPace, next: next})
+	if proxy.Gateway {
+		next := func() harness.Request { return newBalance(harness.Unique("customer")) }
+		clients = append(clients, &diskClient{proxy: proxy.Name, kind: "write", url: url, pace: diskPace, next: next})
 	}
-	if proxy.gateway && strings.HasSuffix(proxy.name, "HAProxy") {
+	if proxy.Gateway && strings.HasSuffix(proxy.Name, "HAProxy") {
 		// Each customer sends one request, or 60 % of the small quota. So nearly every request waits for a draw.
 		customers := func(kind, path string, each int) *diskClient {
 			keys := make([]string, int(lasts/time.Second)/each+1)
 			for i := range keys {
-				keys[i] = newKey(unique("customer"))
+				keys[i] = newKey(harness.Unique("customer"))
 			}
 			var sent atomic.Int32
-			next := func() request { return request{path: path, key: keys[int(sent.Add(1)-1)/each]} }
-			return &diskClient{proxy: proxy.name, kind: kind, url: url, pace: time.Second, next: next}
+			next := func() harness.Request { return harness.Request{Path: path, Key: keys[int(sent.Add(1)-1)/each]} }
+			return &diskClient{proxy: proxy.Name, kind: kind, url: url, pace: time.Second, next: next}
 		}
 		clients = append(clients, customers("first", "/quota", 1), customers("small", "/small", 12))
 	}
@@ -196,7 +197,7 @@ func newDiskClients(t *testing.T, p *protected, proxy proxyKind, lasts time.Dura
 type diskClient struct {
 	proxy, kind, url string
 	pace             time.Duration // between two requests
-	next             func() request
+	next             func() harness.Request
 
 	mu           sync.Mutex
 	sent, failed int
@@ -214,19 +215,19 @@ func (d *diskClient) run(lasts time.Duration) {
 	for began := time.Now(); time.Since(began) < lasts; <-tick.C {
 		sent.Go(func() {
 			at := time.Since(began)
-			res, err := send(d.url, d.next())
+			res, err := harness.Send(d.url, d.next())
 			d.mu.Lock()
 			defer d.mu.Unlock()
 			d.sent++
 			if at > diskSettles {
 				d.slowest = max(d.slowest, time.Since(began)-at)
 			}
-			if err == nil && res.status/100 == 2 {
+			if err == nil && res.Status/100 == 2 {
 				return
 			}
 			d.failed++
 			if at > d.lastFailedAt {
-				d.lastFailedAt, d.lastFailure = at, fmt.Sprintf("%v, %v, from %s", res, err, res.header.Get("X-Served-By"))
+				d.lastFailedAt, d.lastFailure = at, fmt.Sprintf("%v, %v, from %s", res, err, res.Header.Get("X-Served-By"))
 			}
 		})
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
 
@@ -30,11 +31,11 @@ func stall(t *testing.T, pid int, duration time.Duration) {
 // TestStall_SlowHash_Long registers a user whose hash takes longer than the eight seconds that a change may take.
 func TestStall_SlowHash_Long(t *testing.T) {
 	longtest.Skip(t)
-	pgrep := needProgram(t, "pgrep")
+	pgrep := harness.NeedProgram(t, "pgrep")
 	t.Parallel()
-	c := startCluster(t, options{nodes: 1})
-	register(t, c.urls[0]) // starts the process that hashes
-	children, err := exec.Command(pgrep, "-P", strconv.Itoa(c.pid(t, 1))).Output()
+	c := harness.StartCluster(t, harness.Options{Nodes: 1})
+	harness.Register(t, c.URLs[0]) // starts the process that hashes
+	children, err := exec.Command(pgrep, "-P", strconv.Itoa(c.PID(t, 1))).Output()
 	if err != nil {
 		t.Fatalf("the node has no child process: %v", err)
 	}
@@ -43,7 +44,7 @@ func TestStall_SlowHash_Long(t *testing.T) {
 		t.Fatal(err)
 	}
 	stall(t, worker, 8500*time.Millisecond)
-	register(t, c.urls[0])
+	harness.Register(t, c.URLs[0])
 }
 
 // TestStall_SilentLeader_Long signs in at a follower while the leader is silent for longer than a second.
@@ -51,13 +52,13 @@ func TestStall_SilentLeader_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	// An election takes a random time, so these settings prevent one.
-	c := startCluster(t, options{variables: []string{"SLUICE_RAFT__HEARTBEAT_TIMEOUT=4s", "SLUICE_RAFT__ELECTION_TIMEOUT=4s"}})
-	a := register(t, c.urls[0])
-	leader := c.leader(t)
+	c := harness.StartCluster(t, harness.Options{Variables: []string{"SLUICE_RAFT__HEARTBEAT_TIMEOUT=4s", "SLUICE_RAFT__ELECTION_TIMEOUT=4s"}})
+	a := harness.Register(t, c.URLs[0])
+	leader := c.Leader(t)
 	if leader == 0 {
 		t.Fatal("no node leads")
 	}
-	stall(t, c.pid(t, leader), 1300*time.Millisecond)
-	login := request{method: "POST", path: "/api/v1/auth/login", address: a.address, body: map[string]any{"username": a.username, "password": a.password}}
-	must(t, c.urls[leader%len(c.urls)], login, http.StatusOK)
+	stall(t, c.PID(t, leader), 1300*time.Millisecond)
+	login := harness.Request{Method: "POST", Path: "/api/v1/auth/login", Address: a.Address, Body: map[string]any{"username": a.Username, "password": a.Password}}
+	harness.Must(t, c.URLs[leader%len(c.URLs)], login, http.StatusOK)
 }

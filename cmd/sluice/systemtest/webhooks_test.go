@@ -14,12 +14,11 @@ import (
 	"testing"
 	"time"
 
-	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
+	"github.com/standard-webhooks/standard-webhooks/libraries/go"
 
+	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 )
-
-var exampleWebhookSecret = "whsec_" + strings.Repeat("c2x1", 8)
 
 // keyReceiver notes the keys whose creation a webhook reports. While it is down, it closes connections without an answer.
 type keyReceiver struct {
@@ -41,7 +40,7 @@ func (k *keyReceiver) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 		Timestamp time.Time
 		Data      struct{ Subject struct{ ID string } }
 	}
-	verifier, _ := standardwebhooks.NewWebhook(exampleWebhookSecret)
+	verifier, _ := standardwebhooks.NewWebhook(harness.ExampleWebhookSecret)
 	if err := verifier.Verify(body, r.Header); err != nil || json.Unmarshal(body, &message) != nil || message.Timestamp.IsZero() {
 		k.t.Errorf("%s: %v", body, err)
 	}
@@ -54,7 +53,7 @@ func (k *keyReceiver) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 
 func (k *keyReceiver) await(want []string) {
 	k.t.Helper()
-	eventually(k.t, 2*time.Minute, "all events have arrived in order", func() error {
+	harness.Eventually(k.t, 2*time.Minute, "all events have arrived in order", func() error {
 		k.mu.Lock()
 		defer k.mu.Unlock()
 		if !slices.Equal(k.keys, want) {
@@ -71,17 +70,17 @@ func TestWebhooks_SurviveAnOutageAndTheLeader_Long(t *testing.T) {
 	server := httptest.NewServer(receiver)
 	t.Cleanup(server.Close)
 	file := filepath.Join(t.TempDir(), "webhook.secret")
-	writeExample(t, file, exampleWebhookSecret)
+	harness.WriteExample(t, file, harness.ExampleWebhookSecret)
 	setting := fmt.Sprintf(`SLUICE_WEBHOOKS=[{url = %q, secret_file = %q, events = ["api_key.*"]}]`, server.URL, file)
-	c := control{startCluster(t, options{variables: []string{setting}}), t}
-	seller, stranger := register(t, c.urls[0]), register(t, c.urls[0])
-	c.run(1, "org", "set-seller", seller.organization)
-	c.run(2, "webhook", "test")
+	c := harness.Control{Cluster: harness.StartCluster(t, harness.Options{Variables: []string{setting}}), T: t}
+	seller, stranger := harness.Register(t, c.URLs[0]), harness.Register(t, c.URLs[0])
+	c.Run(1, "org", "set-seller", seller.Organization)
+	c.Run(2, "webhook", "test")
 	var want []string
 	create := func(nodes ...int) {
 		for _, node := range slices.Repeat(nodes, 5) {
-			stranger.newKey(t, c.urls[node-1], 10, "triggers:read")
-			want = append(want, seller.newKey(t, c.urls[node-1], 10, "triggers:read").id)
+			stranger.NewKey(t, c.URLs[node-1], 10, "triggers:read")
+			want = append(want, seller.NewKey(t, c.URLs[node-1], 10, "triggers:read").ID)
 		}
 	}
 	create(1, 2, 3)
@@ -89,16 +88,16 @@ func TestWebhooks_SurviveAnOutageAndTheLeader_Long(t *testing.T) {
 
 	receiver.upAt.Store(time.Now().Add(time.Minute).Unix())
 	create(1, 2, 3)
-	leader := c.leader(t)
-	c.kill(t, leader)
+	leader := c.Leader(t)
+	c.Kill(t, leader)
 	a, b := leader%3+1, (leader+1)%3+1
-	eventually(t, 3*readyWithin, "the status names the new leader's failure", func() error {
-		if out, _, _ := c.command(t, a, "cluster", "status"); !strings.Contains(out, server.URL+"): EOF") {
+	harness.Eventually(t, 3*harness.ReadyWithin, "the status names the new leader's failure", func() error {
+		if out, _, _ := c.Command(t, a, "cluster", "status"); !strings.Contains(out, server.URL+"): EOF") {
 			return fmt.Errorf("it says %s", out)
 		}
 		return nil
 	})
-	if out, _, err := c.command(t, a, "webhook", "test"); err == nil {
+	if out, _, err := c.Command(t, a, "webhook", "test"); err == nil {
 		t.Errorf("the test of a receiver that is down succeeds: %s", out)
 	}
 	create(a, b)
@@ -112,19 +111,19 @@ func TestWebhooks_HeedRetryAfter_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	attempts := make(chan time.Time, 100)
-	server := serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	server := harness.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		attempts <- time.Now()
 		w.Header().Set("Retry-After", "2")
 		w.WriteHeader(http.StatusTooManyRequests)
 	}))
 	file := filepath.Join(t.TempDir(), "webhook.secret")
-	writeExample(t, file, exampleWebhookSecret)
+	harness.WriteExample(t, file, harness.ExampleWebhookSecret)
 	setting := fmt.Sprintf(`SLUICE_WEBHOOKS=[{url = %q, secret_file = %q, events = ["api_key.*"]}]`, server.URL, file)
-	c := control{startCluster(t, options{nodes: 1, variables: []string{setting}}), t}
-	seller := register(t, c.urls[0])
-	c.run(1, "org", "set-seller", seller.organization)
-	seller.newKey(t, c.urls[0], 10, "triggers:read")
-	eventually(t, 3*readyWithin, "the leader retries", func() error {
+	c := harness.Control{Cluster: harness.StartCluster(t, harness.Options{Nodes: 1, Variables: []string{setting}}), T: t}
+	seller := harness.Register(t, c.URLs[0])
+	c.Run(1, "org", "set-seller", seller.Organization)
+	seller.NewKey(t, c.URLs[0], 10, "triggers:read")
+	harness.Eventually(t, 3*harness.ReadyWithin, "the leader retries", func() error {
 		if n := len(attempts); n < 2 {
 			return fmt.Errorf("%d attempts", n)
 		}
@@ -140,32 +139,32 @@ func TestWebhooks_SkipARefusedEvent_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	var attempts atomic.Int64
-	server := serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	server := harness.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		if attempts.Add(1) == 1 {
 			w.Header().Set("Retry-After", "600")
 			w.WriteHeader(http.StatusUnprocessableEntity)
 		}
 	}))
 	file := filepath.Join(t.TempDir(), "webhook.secret")
-	writeExample(t, file, exampleWebhookSecret)
+	harness.WriteExample(t, file, harness.ExampleWebhookSecret)
 	setting := fmt.Sprintf(`SLUICE_WEBHOOKS=[{url = %q, secret_file = %q, events = ["api_key.*"]}]`, server.URL, file)
-	c := control{startCluster(t, options{nodes: 1, variables: []string{setting}}), t}
+	c := harness.Control{Cluster: harness.StartCluster(t, harness.Options{Nodes: 1, Variables: []string{setting}}), T: t}
 	listHas := func(text string) (out string) {
-		eventually(t, 3*readyWithin, "the list has "+text, func() error {
-			if out, _, _ = c.command(t, 1, "webhook", "list"); !strings.Contains(strings.Join(strings.Fields(out), " "), text) {
+		harness.Eventually(t, 3*harness.ReadyWithin, "the list has "+text, func() error {
+			if out, _, _ = c.Command(t, 1, "webhook", "list"); !strings.Contains(strings.Join(strings.Fields(out), " "), text) {
 				return fmt.Errorf("it says %s", out)
 			}
 			return nil
 		})
 		return out
 	}
-	seller := register(t, c.urls[0])
-	c.run(1, "org", "set-seller", seller.organization)
+	seller := harness.Register(t, c.URLs[0])
+	c.Run(1, "org", "set-seller", seller.Organization)
 	listHas("0 0 0 ok")
-	seller.newKey(t, c.urls[0], 10, "triggers:read")
-	seller.newKey(t, c.urls[0], 10, "triggers:read")
+	seller.NewKey(t, c.URLs[0], 10, "triggers:read")
+	seller.NewKey(t, c.URLs[0], 10, "triggers:read")
 	_, suggested, _ := strings.Cut(listHas("(api_key.created)"), "`sluice ")
-	c.run(1, strings.Fields(strings.TrimRight(suggested, "`\n"))...)
+	c.Run(1, strings.Fields(strings.TrimRight(suggested, "`\n"))...)
 	listHas("2 0 0 ok")
 	if n := attempts.Load(); n != 2 {
 		t.Errorf("%d attempts, want one for each event", n)
@@ -173,10 +172,10 @@ func TestWebhooks_SkipARefusedEvent_Long(t *testing.T) {
 }
 
 func TestBlock_HoldsEverywhere(t *testing.T) {
-	c := control{sharedCluster(t), t}
-	use := request{path: "/api/v1/triggers", address: newAddress()}
-	c.run(2, "block", "add", use.address, "--for", "1h")
-	everywhere(t, c.cluster, use, http.StatusForbidden) // the command waits for the connected nodes
-	c.run(3, "block", "remove", use.address)
-	everywhere(t, c.cluster, use, http.StatusOK)
+	c := harness.Control{Cluster: harness.SharedCluster(t), T: t}
+	use := harness.Request{Path: "/api/v1/triggers", Address: harness.NewAddress()}
+	c.Run(2, "block", "add", use.Address, "--for", "1h")
+	harness.Everywhere(t, c.Cluster, use, http.StatusForbidden) // the command waits for the connected nodes
+	c.Run(3, "block", "remove", use.Address)
+	harness.Everywhere(t, c.Cluster, use, http.StatusOK)
 }

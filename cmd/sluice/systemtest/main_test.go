@@ -1,0 +1,10 @@
+package systemtest
+
+import (
+	"os"
+	"testing"
+
+	"sluice/cmd/sluice/systemtest/internal/harness"
+)
+
+func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
