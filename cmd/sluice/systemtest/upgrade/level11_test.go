@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/authapi/account/password"
 	"sluice/cmd/sluice/systemtest/internal/harness"
 )
 
@@ -32,8 +33,11 @@ func (d *level11Data) check(t *testing.T, c *harness.Cluster) {
 		"user show impostor":        `impostor <>.*disabled since`,
 		"user show margaret":        `<margaret@example.com>`,
 		"user show nameless":        `nameless <>`,
-		"user show evelyn":          `<evelyn@example.com>.*with a password\n`,
+		"user show evelyn":          `<evelyn@example.com>.* a password\n`, // and so without a verified address
 		"balance show " + d.Balance: `spent 120, held 0, in doubt 0, expired 40,.*\n.* 940 of 1000 left`,
+	}
+	if younger(d.At, password.OneTimeLife.Milliseconds()) { // she has only a one-time password
+		shown["user show evelyn"] = `<evelyn@example.com>.*with a password\n`
 	}
 	const invitationLife = 7 * 24 * time.Hour
 	if younger(d.At, invitationLife.Milliseconds()) {
