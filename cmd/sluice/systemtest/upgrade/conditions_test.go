@@ -16,8 +16,11 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// newestSettings returns a document for each live setting that the previous release lacks, by the name that its refusal has.
-// Replace them when testdata/releases/previous changes.
+// olderSettingsCommit is the last release that lacks a live setting, 0.12.0. Its successor has added newestSettings at newestSettingsLevel.
+// Replace all three when a release adds a live setting.
+const olderSettingsCommit, newestSettingsLevel = "24980ca7", state.Level13
+
+// newestSettings returns a document for each live setting that olderSettingsCommit lacks, by the name that its refusal has.
 func newestSettings(t *testing.T) map[string]string {
 	route := fmt.Sprintf("[[routes]]\nupstream = %q\nrules = [{ methods = ['*'] }]\n", harness.StartApplication(t))
 	guarded := route + "name = 'intranet'\npath = '/'\nallowed_networks = ['198.51.100.0/24']\n"
@@ -27,13 +30,13 @@ func newestSettings(t *testing.T) map[string]string {
 	}
 }
 
-// TestUpgrade_UnknownConditions_Long tries each way in which a node of the previous release could come to serve under settings that it
+// TestUpgrade_UnknownConditions_Long tries each way in which a node of an older release could come to serve under settings that it
 // does not know. The nodes 1 and 2 are upgraded first, and node 3 last. Node 4 dies before the upgrade, and is removed without its knowledge.
 func TestUpgrade_UnknownConditions_Long(t *testing.T) {
 	longtest.Skip(t)
-	before := previousBinary(t)
+	before := harness.BinaryOf(t, olderSettingsCommit)
 	t.Parallel()
-	dir, documents, needsLevel := t.TempDir(), newestSettings(t), fmt.Sprint("level ", state.Level)
+	dir, documents, needsLevel := t.TempDir(), newestSettings(t), fmt.Sprint("level ", newestSettingsLevel)
 	followed, backup := filepath.Join(dir, "followed.toml"), filepath.Join(dir, "newer.backup")
 	harness.WriteExample(t, followed, "")
 	c := harness.Control{Cluster: harness.NewInitCluster(t, "SLUICE_SETTINGS_FILE="+followed, "SLUICE_TRUSTED_PROXIES=127.0.0.1"), T: t}

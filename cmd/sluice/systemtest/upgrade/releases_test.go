@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/cmd/sluice/sluicetest"
 	"sluice/cmd/sluice/systemtest/internal/harness"
 )
 
@@ -27,17 +26,10 @@ func previousRelease(t *testing.T) string {
 	return previousCommit(t)[:7]
 }
 
-// previousBinary is the program of the release before this one, built from the repository's history. It gets the same compiler flags
-// as the program under test. With -trimpath, Go then compiles only the packages that a change since the release affects.
-// Call it before t.Parallel, so that no other test's cluster runs beside the compiler.
+// previousBinary is [harness.BinaryOf] for the release before this one.
 func previousBinary(t *testing.T) string {
 	t.Helper()
-	dir := harness.SourcesOf(t, previousCommit(t))
-	path := filepath.Join(dir, "sluice-before")
-	if err := sluicetest.Compile(t.Context(), dir, "-buildvcs=false", "-o", path, "./cmd/sluice"); err != nil {
-		t.Fatal(err)
-	}
-	return path
+	return harness.BinaryOf(t, previousCommit(t))
 }
 
 // readGzip returns the uncompressed content of a file.
@@ -84,6 +76,7 @@ type releaseData struct {
 	Level10 *level10Data `json:"level10"` // nil below level 10
 	Level11 *level11Data `json:"level11"` // nil below level 11
 	Level12 *level12Data `json:"level12"` // nil below level 12
+	Level13 *level13Data `json:"level13"` // nil below level 13
 }
 
 func readRelease(t *testing.T, name string) (data releaseData) {

@@ -96,6 +96,9 @@ func openArchive(t *testing.T, release string) {
 		if keys.Level12 != nil {
 			keys.Level12.check(t, c)
 		}
+		if keys.Level13 != nil {
+			keys.Level13.check(t, c)
+		}
 	}
 	undo := func() {
 		t.Helper()

@@ -10,7 +10,22 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"sluice/cmd/sluice/sluicetest"
 )
+
+// BinaryOf builds the program of a commit from the repository's history. It gets the same compiler flags as the program under test.
+// With -trimpath, Go then compiles only the packages that a change since that commit affects.
+// Call it before t.Parallel, so that no other test's cluster runs beside the compiler.
+func BinaryOf(t *testing.T, commit string) string {
+	t.Helper()
+	dir := SourcesOf(t, commit)
+	path := filepath.Join(dir, "sluice-before")
+	if err := sluicetest.Compile(t.Context(), dir, "-buildvcs=false", "-o", path, "./cmd/sluice"); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
 
 // SourcesOf returns a directory with the sources of the main module at a commit.
 func SourcesOf(t *testing.T, commit string) string {
