@@ -112,6 +112,7 @@ func (ws *Windows) Refund(sh *table.Shard, b *table.Bucket, c *rule.Charge) bool
 	}
 	win.Used -= c.Cost * rule.Unit
 	win.Inexact = true // a peer that misses the refund would audit a count that is too high
+	ws.Persist(b, win) // otherwise a restart would charge the cost again
 	sh.MarkDirty(b, c.Rule.Limit, win)
 	return true
 }
