@@ -47,17 +47,35 @@ func (e *Edge) needsRoute(c *Call) bool {
 	return !e.cfg.HTTP.RoutesDefaultAllow && len(c.Settings.Routes()) > 0
 }
 
-// lacksPath reports whether a check has to match a route, and d has no path for that.
-func (e *Edge) lacksPath(c *Call, d *forwardedRequest) bool {
-	if d.twice != "" || c.to.route.verify == dialectDescribed || !e.needsRoute(c) {
+// mustDescribe reports whether a check says with described=1 that it is about a request, and some route could apply to that request.
+// A balancer can delete a check's headers, but leaves its query. Any such parameter counts, because a proxy may append the client's query.
+func mustDescribe(c *Call) bool {
+	if c.to.route.verify == dialectEnvoy || len(c.Settings.Routes()) == 0 { // Envoy sends only the client's query
 		return false
 	}
-	if len(d.Path) > 0 {
-		// A balancer before the node may have replaced the proxy's header. One route's rules would then apply to all paths.
-		return c.to.route.verify == dialectNginx && namesItself(c)
+	for key, value := range c.HTTP.QueryArgs().All() {
+		if string(key) == "described" && string(value) == "1" {
+			return true
+		}
+	}
+	return false
+}
+
+// lacksPath reports whether a check has to match a route, and d has no path for that.
+func (e *Edge) lacksPath(c *Call, d *forwardedRequest) bool {
+	in := c.to.route.verify
+	// A balancer before the node may have replaced the proxy's header. One route's rules would then apply to all paths.
+	replaced := in == dialectNginx && namesItself(c)
+	hasPath := len(d.Path) > 0 && !replaced
+	switch {
+	case hasPath, d.twice != "", in == dialectDescribed:
+		return false
+	case mustDescribe(c):
+		return true
 	}
 	// Programs call the plain endpoint without a description, to check only a credential.
-	return c.to.route.verify != dialectForwarded || d.Given || namesPath(c)
+	plain := in == dialectForwarded && !d.Given && !namesPath(c)
+	return !plain && e.needsRoute(c)
 }
 
 // mayHidePath reports whether a check has no description, but an X-Original-URL that namesPath ignores. A proxy may have written

@@ -1,6 +1,7 @@
 package edge_test
 
 import (
+	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
@@ -121,6 +122,59 @@ func TestVerify_HeaderThatNamesTheCheck(t *testing.T) {
 		}
 		if got := e.Server.ProxyMistakes(); got != nil {
 			t.Errorf("the mistakes are %q, want none", got)
+		}
+	}
+}
+
+// TestVerify_MarkedCheck crosses all that decides whether a check with described=1 is refused for its lost path.
+func TestVerify_MarkedCheck(t *testing.T) {
+	t.Parallel()
+	const verify, open = "/api/v1/auth/verify", "/api/v1/events"
+	marked := []string{"?described=1", "?described=0&described=1", "?described=1&described=0", "?cost=1&%64escribed=%31"}
+	for _, routes := range []string{"none", "deny", "allow"} {
+		for _, trusted := range []bool{true, false} {
+			t.Run(fmt.Sprintf("routes %s, trusted %v", routes, trusted), func(t *testing.T) {
+				t.Parallel()
+				e := apitest.Start(t, func(c *authapi.Config) {
+					if routes != "none" {
+						apitest.AddRoutes(c)
+					}
+					if trusted {
+						apitest.TrustLoopback(c)
+					}
+					c.RoutesDefaultAllow = routes == "allow"
+				})
+				key := e.PutKey(nil, "*")
+				want := func(refused bool, target string, headers ...string) {
+					t.Helper()
+					a := e.Do("GET", target, "", append(headers, "X-API-Key", key)...)
+					if got := a.Status == 403 && strings.Contains(a.Body, "load balancer"); got != refused || !refused && a.Status != 200 {
+						t.Errorf("%s with %q: got %d %s, want a refusal that names the balancer: %v", target, headers, a.Status, a.Body, refused)
+					}
+				}
+				for _, query := range []string{"", "?described=0", "?described", "?undescribed=1"} {
+					want(false, verify+query)
+					want(routes == "deny", verify+"/nginx"+query)
+				}
+				for _, query := range marked {
+					want(routes != "none", verify+query)
+					want(routes != "none", verify+"/nginx"+query)
+					if routes == "none" {
+						continue
+					}
+					want(routes == "deny" && !trusted, verify+"/envoy"+open+query) // there, the query is the client's
+					want(!trusted, verify+query, "X-Forwarded-Method", "GET", "X-Forwarded-Host", "a", "X-Forwarded-Uri", open)
+					want(!trusted, verify+"/nginx"+query, "X-Original-Method", "GET", "X-Original-URL", "http://a"+open)
+					// Some balancers replace the header with the check's own URL.
+					want(true, verify+"/nginx"+query, "X-Original-Method", "GET", "X-Original-URL", verify+"/nginx"+query)
+				}
+				if mistakes := e.Server.ProxyMistakes(); (mistakes == nil) != (routes == "none") {
+					t.Errorf("the mistakes are %q, want some only with routes", mistakes)
+				}
+				if routes != "none" {
+					e.Want(e.Do("GET", verify+marked[0], ""), 403, "no_route")
+				}
+			})
 		}
 	}
 }
