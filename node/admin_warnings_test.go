@@ -194,7 +194,7 @@ func TestWarnings_EachRowBeginsAndEnds(t *testing.T) {
 		warning.CheckWithoutURI: {provoke: request(verify, "X-Original-URI: /app")},
 		warning.CheckWithoutURL: {provoke: request(verify + "/nginx")},
 		warning.RefusedPreflight: {
-			subject: "route app", provoke: request("OPTIONS /app", "Origin: https://page.example", "Access-Control-Request-Method: GET"),
+			subject: "route app from https://page.example", provoke: request("OPTIONS /app", "Origin: https://page.example", "Access-Control-Request-Method: GET"),
 		},
 		warning.MisdirectedCall:       {provoke: func(n *warnedNode) { n.send("GET /api/v1/balances", "Authorization: Bearer "+n.user.Token) }},
 		warning.RouteFull:             {subject: "route events", provoke: streams("192.0.2.1", "192.0.2.1")},

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"net/http"
+	"regexp"
 
 	"sluice/authapi/internal/header"
 	"sluice/authapi/policy"
@@ -20,6 +21,9 @@ func (c *Call) IsUncheckedPreflight() bool {
 	n := &c.to.need
 	return n.Preflight && (n.Waived || c.Credential == nil)
 }
+
+// plainOrigin matches an origin that the status may show. Any client can choose one, so it must not be able to form a sentence.
+var plainOrigin = regexp.MustCompile(`^[a-z]{1,20}://[A-Za-z0-9.:_\[\]-]{1,100}$`)
 
 // noteRefusedPreflight tells the operators if a request that has failed with err is a preflight that its route does not forward.
 // The page's developer sees only a CORS error.
@@ -40,6 +44,9 @@ func (c *Call) noteRefusedPreflight(err error) {
 	c.edge.cfg.Warnings.Report(warning.RefusedPreflight, r.Name, func() []any {
 		const maxOrigin = 300 // bytes
 		origin := c.Header.Get(header.Origin)
+		if plainOrigin.Match(origin) {
+			c.edge.cfg.Warnings.Describe(warning.RefusedPreflight, r.Name, " from "+string(origin))
+		}
 		return []any{"route", r.Name, "origin", string(origin[:min(len(origin), maxOrigin)]), c.LogIDs()}
 	})
 }

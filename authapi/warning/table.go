@@ -103,17 +103,18 @@ var (
 	// The sender of a check gets these cures too, so they quote nothing of it.
 	CheckUntrusted = declare(Kind{
 		Code: "check_untrusted", Log: pathlessLog, Status: pathlessStatus,
-		Cure: "the sender of the check is not trusted to describe a request: if it is your proxy, add its address to trusted_proxies",
+		Cure: "the sender of the check is not trusted to describe a request: if it is your proxy, add its address to trusted_proxies; " +
+			"if it is a load balancer, send checks straight to the nodes",
 	})
 	CheckWithoutURI = declare(Kind{
 		Code: "check_without_forwarded_uri", Log: pathlessLog, Status: pathlessStatus,
 		Cure: "X-Forwarded-Uri names no path: make the proxy send X-Forwarded-Uri, X-Forwarded-Method and X-Forwarded-Host " +
-			"straight to a node, or send X-Original-URL and X-Original-Method to /api/v1/auth/verify/nginx",
+			"straight to a node, because a load balancer removes them; or send X-Original-URL and X-Original-Method to /api/v1/auth/verify/nginx",
 	})
 	CheckWithoutURL = declare(Kind{
 		Code: "check_without_original_url", Log: pathlessLog, Status: pathlessStatus,
 		Cure: "X-Original-URL names no path: make the proxy send X-Original-URL (not -URI) and X-Original-Method " +
-			"straight to a node, or use X-Forwarded-Uri and X-Forwarded-Method at /api/v1/auth/verify",
+			"straight to a node, because a load balancer removes them; or use X-Forwarded-Uri and X-Forwarded-Method at /api/v1/auth/verify",
 	})
 	PathlessChecks = []*Kind{CheckUntrusted, CheckWithoutURI, CheckWithoutURL}
 
@@ -123,7 +124,7 @@ var (
 		Cure: "If the page is yours, list its origin in the route's cors.origins, and the gateway answers its preflights. " +
 			"If your application handles CORS itself, set forward_preflights = true in the route instead. Forward auth needs that second way, " +
 			"and anybody then gets the body of the application's response to a preflight (docs/protect/routes.md#web-pages-on-other-origins)",
-		Status: "{nodes} refused a web page's CORS preflight in the last ten minutes (route {subjects}). The log names its origin. {cure}",
+		Status: "{nodes} refused a web page's CORS preflight in the last ten minutes (route {subjects}). {cure}",
 	})
 	MisdirectedCall = declare(Kind{
 		Code: "misdirected_call",

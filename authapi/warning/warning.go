@@ -40,7 +40,10 @@ type sightings map[string]*sighting
 
 var none = &sightings{}
 
-type sighting struct{ seen, logged, holds atomic.Int64 }
+type sighting struct {
+	seen, logged, holds atomic.Int64
+	detail              atomic.Value // a string
+}
 
 func apart(a, b int64) time.Duration { return time.Duration(a - b).Abs() } // a clock can be set back
 
@@ -143,6 +146,22 @@ func (r *Recorder) find(k *Kind, subject string) *sighting {
 		return nil
 	}
 	return (*r.rows[k.index].subjects.Load())[subject]
+}
+
+// Describe sets the words that follow a reported subject in the status. It allocates, so call it only in the fields of [Recorder.Report].
+func (r *Recorder) Describe(k *Kind, subject, detail string) {
+	if s := r.find(k, subject); s != nil {
+		s.detail.Store(detail)
+	}
+}
+
+// Described returns a subject with the words of [Recorder.Describe].
+func (r *Recorder) Described(k *Kind, subject string) string {
+	var detail string
+	if s := r.find(k, subject); s != nil {
+		detail, _ = s.detail.Load().(string)
+	}
+	return subject + detail
 }
 
 // EndAll ends a warning for all its subjects.

@@ -21,7 +21,7 @@ func (f *findings) setWarnings(api *authapi.Server) {
 	for _, kind := range warning.Kinds {
 		for _, subject := range api.Warnings().Subjects(kind) {
 			if kind.Status != "" {
-				f.Warnings[kind.Code] = append(f.Warnings[kind.Code], logging.Clip(subject, maxUpstreamText))
+				f.Warnings[kind.Code] = append(f.Warnings[kind.Code], logging.Clip(api.Warnings().Described(kind, subject), maxUpstreamText))
 			}
 		}
 	}

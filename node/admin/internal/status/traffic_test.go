@@ -28,7 +28,7 @@ func TestTrafficWarnings_JoinNodesOfBothReleases(t *testing.T) {
 			"If that is your proxy or CDN, add its networks to trusted_proxies",
 		"new, old refused forward-auth checks in the last ten minutes, because the sender of the check is not trusted to describe a request: " +
 			"if it is your proxy, add its address to trusted_proxies. The log names the sender",
-		"new, old refused a web page's CORS preflight in the last ten minutes (route app, shop). The log names its origin. " + warning.RefusedPreflight.Cure,
+		"new, old refused a web page's CORS preflight in the last ten minutes (route app, shop). " + warning.RefusedPreflight.Cure,
 		"old passed a request for one of Sluice's own endpoints to an application in the last ten minutes. " +
 			"If the request is meant for Sluice, send it to a host name that is in api_hosts. The log shows the endpoint and its host",
 	}
