@@ -25,7 +25,8 @@ func (s *Service) handleAuditLog(c *edge.Call) error {
 		filter.OrganizationID = c.Principal.OrganizationID
 	}
 	s.cluster.CatchUpToRead()
-	if _, err := s.Allow(c, opReadAudit, filter.OrganizationID); err != nil {
+	access, err := s.Allow(c, opReadAudit, filter.OrganizationID)
+	if err != nil {
 		return err
 	}
 	limit, before, err := c.PageArgs()
@@ -35,7 +36,7 @@ func (s *Service) handleAuditLog(c *edge.Call) error {
 	if err := web.InvalidFields(wrong); err != nil {
 		return err
 	}
-	log := &auditLog{state: s.state, filter: filter, testOnly: c.Principal.IsTest()}
+	log := &auditLog{state: s.state, filter: filter, testOnly: c.Principal.IsTest(), ofSeller: access.org.Seller}
 	if export, err := wantsNDJSON(c); err != nil {
 		return err
 	} else if export {
@@ -57,14 +58,28 @@ type auditLog struct {
 	state        cluster.State
 	filter       state.AuditFilter
 	testOnly     bool // the caller is a test key
+	ofSeller     bool
 	environments state.Environments
 }
 
 // maxAuditReads bounds the reads for one page of a test key. The page then ends early, with a cursor.
 const maxAuditReads = 25
 
-// page is State.Audit for the events that the caller sees.
+// page is State.Audit as the caller sees it. An organization that is not a seller is the operators' customer. It learns which
+// operator has acted, but neither from where nor why.
 func (l *auditLog) page(before string, limit int) (events []state.AuditEvent, next string, err error) {
+	events, next, err = l.read(before, limit)
+	for i := range events {
+		if e := &events[i]; e.ActorType == cluster.KindOperator && !l.ofSeller {
+			e.IP, e.UserAgent = "", ""
+			e.Detail = slices.DeleteFunc(slices.Clone(e.Detail), func(p state.Pair) bool { return p.Name == "note" })
+		}
+	}
+	return events, next, err
+}
+
+// read is State.Audit for the events that the caller sees.
+func (l *auditLog) read(before string, limit int) (events []state.AuditEvent, next string, err error) {
 	if !l.testOnly {
 		return l.state.Audit(l.filter, before, limit)
 	}

@@ -11,6 +11,8 @@ import { account, mayInspect, mayManage, mayOperate, roleIn } from '../viewer.js
 import { senderOf } from './invited.js';
 import { usage } from './usage.js';
 
+const noteField = () => field({ label: 'Reason, for the audit log', name: 'note', hint: 'Only operators and sellers can read it.' });
+
 export const organizations = component((/** @type {Place} */ { query: { search } }) => {
   /** @type {List<Organization>} */
   const list = useList((cursor) => (isOperator() ? admin('GET /v1/organizations', { query: { search, cursor } }) : api('get', '/api/v1/organizations', { query: { cursor } })).send(), search);
@@ -160,7 +162,7 @@ function memberControls(o, { user_id, username, role }) {
 /** An operator's removal. @param {Organization} o @param {Schemas['Member']} member */
 const removeMember = ({ id }, { user_id, username }) => change({
   title: `Remove ${username}`, action: 'Remove', danger: true, effect: `The keys that ${username} created stay valid.`,
-  body: field({ label: 'Reason, for the audit log', name: 'note' }),
+  body: noteField(),
   call: (body) => admin('POST /v1/organizations/{id}/members/{user_id}/remove', { path: { id, user_id }, body }),
   command: (v) => shell('sluice', 'member', 'remove', id, user_id, flag('note', v.note)),
   done: () => `${username} is no longer a member.`,
@@ -192,7 +194,7 @@ const stops = component((/** @type {{id: string}} */ { id }) => {
 /** @param {Organization} o */
 const disable = ({ id, name, seller }) => change({
   title: `Disable “${name}”`, action: 'Disable', danger: true, confirm: seller ? name : undefined,
-  body: [stops({ id }), field({ label: 'Reason, for the audit log', name: 'note' })],
+  body: [stops({ id }), noteField()],
   call: ({ note }) => admin('POST /v1/organizations/{id}/disable', { path: { id }, body: { note } }),
   command: (v) => shell('sluice', 'org', 'disable', id, flag('note', v.note)),
   done: () => 'The organization is disabled.',
@@ -200,7 +202,7 @@ const disable = ({ id, name, seller }) => change({
 
 /** @param {Organization} o */
 const enable = ({ id, name }) => change({
-  title: `Enable “${name}”`, action: 'Enable', effect: 'Its keys and sessions work again.', body: field({ label: 'Reason, for the audit log', name: 'note' }),
+  title: `Enable “${name}”`, action: 'Enable', effect: 'Its keys and sessions work again.', body: noteField(),
   call: ({ note }) => admin('POST /v1/organizations/{id}/enable', { path: { id }, body: { note } }),
   command: (v) => shell('sluice', 'org', 'enable', id, flag('note', v.note)),
   done: () => 'The organization is enabled.',

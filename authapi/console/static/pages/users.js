@@ -115,7 +115,7 @@ const resetPassword = ({ id, username }) => change({
   done: passwordOnce,
 });
 
-const noteField = () => field({ label: 'Reason, for the audit log', name: 'note' });
+const noteField = () => field({ label: 'Reason, for the audit log', name: 'note', hint: 'Only operators and sellers can read it.' });
 
 /** @param {User} p */
 const enable = ({ id, username }) => change({

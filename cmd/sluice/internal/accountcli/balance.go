@@ -148,7 +148,7 @@ type balanceCreateCommand struct {
 	Window    string  `placeholder:"PERIOD" help:"Period of the refill: day, week, month or year (default: month, even if the refill has another period)."`
 	AnchorDay *int64  `placeholder:"DAY" help:"Day on which the refill's periods begin (default: the owner's). An unchanged window keeps its day."`
 	TimeZone  string  `placeholder:"ZONE" help:"Time zone in which the refill's days begin, such as Europe/Berlin. An unchanged window keeps its zone."`
-	Note      string  `placeholder:"TEXT" help:"Reason, for the audit log."`
+	Note      string  `placeholder:"TEXT" help:"Reason, for the audit log. Only operators and sellers can read it."`
 	adminclient.Flags
 }
 
@@ -298,7 +298,7 @@ type balanceGrantCommand struct {
 	Withdraw  bool    `help:"Deduct the units instead, as for a partial refund. They come from the grants that would be spent last. To undo a whole payment, use 'sluice balance revoke'."`
 	Reference string  `required:"" placeholder:"TEXT" help:"Name of the grant, such as the id of a payment. Repeating a reference adds nothing."`
 	Expires   *string `placeholder:"TIME" help:"When the unused units expire: RFC 3339, a date, or a duration such as 90d (default: never)."`
-	Note      string  `placeholder:"TEXT" help:"Reason, for the audit log."`
+	Note      string  `placeholder:"TEXT" help:"Reason, for the audit log. Only operators and sellers can read it."`
 	adminclient.Flags
 }
 
@@ -325,7 +325,7 @@ func (c *balanceGrantCommand) Run(ctx context.Context, env shell.Env) (err error
 type balanceRevokeCommand struct {
 	balanceArgument
 	Grant string `arg:"" help:"Id of the grant."`
-	Note  string `placeholder:"TEXT" help:"Reason, for the audit log."`
+	Note  string `placeholder:"TEXT" help:"Reason, for the audit log. Only operators and sellers can read it."`
 	adminclient.Flags
 }
 
@@ -339,7 +339,7 @@ func (c *balanceRevokeCommand) Run(ctx context.Context, env shell.Env) error {
 
 type balanceClearCommand struct {
 	balanceArgument
-	Note string `placeholder:"TEXT" help:"Reason, for the audit log."`
+	Note string `placeholder:"TEXT" help:"Reason, for the audit log. Only operators and sellers can read it."`
 	adminclient.Flags
 }
 

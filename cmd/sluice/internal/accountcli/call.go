@@ -29,7 +29,7 @@ type limitFlag struct {
 
 // changeFlags are embedded by those of them that change an organization.
 type changeFlags struct {
-	Note string `placeholder:"TEXT" help:"Reason, for the audit log (operators)."`
+	Note string `placeholder:"TEXT" help:"An operator's reason, for the audit log. Only operators and sellers can read it."`
 	callFlags
 }
 

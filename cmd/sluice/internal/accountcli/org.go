@@ -183,7 +183,7 @@ func (c *orgPlanCommand) Run(ctx context.Context, env shell.Env) error {
 type orgSellerCommand struct {
 	orgArgument
 	Off  bool   `help:"Withdraw this right. The owners' plans and overrides no longer apply; their billing days stay."`
-	Note string `placeholder:"TEXT" help:"Reason, for the audit log."`
+	Note string `placeholder:"TEXT" help:"Reason, for the audit log. Only operators and sellers can read it."`
 	adminclient.Flags
 }
 
@@ -205,7 +205,7 @@ type orgOverridesCommand struct {
 	Overrides []string `arg:"" optional:"" help:"POLICY=LIMIT for each override. They replace all earlier ones."`
 	Until     *string  `placeholder:"TIME" help:"When the overrides expire: RFC 3339, a date in UTC, or a duration such as 30d (default: never)."`
 	None      bool     `help:"Remove all overrides."`
-	Note      string   `placeholder:"TEXT" help:"Reason, for the audit log."`
+	Note      string   `placeholder:"TEXT" help:"Reason, for the audit log. Only operators and sellers can read it."`
 	adminclient.Flags
 }
 

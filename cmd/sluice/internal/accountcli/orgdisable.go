@@ -13,7 +13,7 @@ import (
 
 type orgDisableCommand struct {
 	orgArgument
-	Note string `placeholder:"TEXT" help:"Reason, for the audit log."`
+	Note string `placeholder:"TEXT" help:"Reason, for the audit log. Only operators and sellers can read it."`
 	adminclient.Flags
 }
 
@@ -51,7 +51,7 @@ func (c *orgDisableCommand) Run(ctx context.Context, env shell.Env) error {
 
 type orgEnableCommand struct {
 	orgArgument
-	Note string `placeholder:"TEXT" help:"Reason, for the audit log."`
+	Note string `placeholder:"TEXT" help:"Reason, for the audit log. Only operators and sellers can read it."`
 	adminclient.Flags
 }
 

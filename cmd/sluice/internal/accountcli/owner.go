@@ -176,7 +176,7 @@ type ownerSetCommand struct {
 	Override  []string          `placeholder:"POLICY=LIMIT" help:"Replace a policy's limit. Repeat it for more; together they replace all earlier overrides."`
 	Until     *string           `placeholder:"TIME" help:"When the overrides expire: RFC 3339, a date in UTC, or a duration such as 30d (default: never)."`
 	Clear     []string          `placeholder:"FIELD" help:"Remove name, plan, anchor-day, time-zone, metadata or overrides."`
-	Note      string            `placeholder:"TEXT" help:"Reason, for the audit log."`
+	Note      string            `placeholder:"TEXT" help:"Reason, for the audit log. Only operators and sellers can read it."`
 	callFlags
 }
 
@@ -257,7 +257,7 @@ func (at call) warnOfNoKeys(id string) {
 
 type ownerDeleteCommand struct {
 	ownerArguments
-	Note string `placeholder:"TEXT" help:"Reason, for the audit log."`
+	Note string `placeholder:"TEXT" help:"Reason, for the audit log. Only operators and sellers can read it."`
 	callFlags
 }
 

@@ -66,7 +66,7 @@ func printSessions(at call, sessions []operator.Session) error {
 
 type sessionEndCommand struct {
 	Session string `arg:"" help:"Id of the session (ses_…)."`
-	Note    string `placeholder:"TEXT" help:"Reason, for the audit log."`
+	Note    string `placeholder:"TEXT" help:"Reason, for the audit log. Only operators and sellers can read it."`
 	callFlags
 }
 

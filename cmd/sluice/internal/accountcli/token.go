@@ -103,7 +103,7 @@ type tokenRevokeCommand struct {
 	ID      string        `placeholder:"JTI" omitted:"all tokens of --subject" help:"Refuse the token with this id."`
 	For     time.Duration `placeholder:"DURATION" zero:"" help:"How long --subject or --id is refused, as in 24h. Default: until it is undone."`
 	Undo    bool          `help:"Accept --subject or --id again."`
-	Note    string        `placeholder:"TEXT" help:"Reason, for the audit log."`
+	Note    string        `placeholder:"TEXT" help:"Reason, for the audit log. Only operators and sellers can read it."`
 	adminclient.Flags
 }
 

@@ -17,7 +17,7 @@ const deleteUserTimeout = 10 * time.Minute
 
 type userDeleteCommand struct {
 	userArgument
-	Note string `placeholder:"TEXT" help:"Reason, for the audit log."`
+	Note string `placeholder:"TEXT" help:"Reason, for the audit log. Only operators and sellers can read it."`
 	adminclient.Flags
 }
 

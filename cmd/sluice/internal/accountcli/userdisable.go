@@ -20,7 +20,7 @@ const sellerKeysKept = "but the keys in sellers keep working"
 type userDisableCommand struct {
 	userArgument
 	KeepSellerKeys bool   `help:"The person has left, and the account was not stolen: the user's keys in sellers keep working, with their descendants. Changing this for a disabled user requires a yes or --yes."`
-	Note           string `placeholder:"TEXT" help:"Reason, for the audit log."`
+	Note           string `placeholder:"TEXT" help:"Reason, for the audit log. Only operators and sellers can read it."`
 	adminclient.Flags
 }
 
@@ -109,7 +109,7 @@ func findUserToDisable(ctx context.Context, client *adminclient.Client, name str
 
 type userEnableCommand struct {
 	userArgument
-	Note string `placeholder:"TEXT" help:"Reason, for the audit log."`
+	Note string `placeholder:"TEXT" help:"Reason, for the audit log. Only operators and sellers can read it."`
 	adminclient.Flags
 }
 

@@ -26,7 +26,7 @@ type keyCreateCommand struct {
 	Network      []string          `sep:"none" placeholder:"CIDR" help:"Allow only this address or network; repeat for several."`
 	Environment  *string           `enum:"live,test" help:"live or test (default: that of the calling key, otherwise live). A test key passes every route whose rules do not name environments."`
 	Expires      *string           `placeholder:"TIME" help:"When the key expires: RFC 3339, a date in UTC, or a lifetime such as 30d."`
-	Note         string            `placeholder:"TEXT" help:"Reason, for the audit log (operators)."`
+	Note         string            `placeholder:"TEXT" help:"An operator's reason, for the audit log. Only operators and sellers can read it."`
 	keyLimitFlags
 	keyFlags
 }
@@ -92,7 +92,7 @@ func (f *keyFlags) printSecret(env shell.Env, key *shownKey) error {
 
 type keyChange struct {
 	namedKey
-	Note string `placeholder:"TEXT" help:"Reason, for the audit log (operators)."`
+	Note string `placeholder:"TEXT" help:"An operator's reason, for the audit log. Only operators and sellers can read it."`
 }
 
 type (
@@ -158,7 +158,7 @@ func (c *keyRotateCommand) Run(ctx context.Context, env shell.Env) error {
 type keyRevokeCommand struct {
 	Key          string `arg:"" optional:"" keys:"" omitted:"all keys of --organization" help:"The key, as for 'key show'."`
 	Organization string `placeholder:"ID|NAME" omitted:"one key" help:"Revoke all keys of this organization instead (operators)."`
-	Note         string `placeholder:"TEXT" help:"Reason, for the audit log (operators)."`
+	Note         string `placeholder:"TEXT" help:"An operator's reason, for the audit log. Only operators and sellers can read it."`
 	keyFlags
 }
 

@@ -18,7 +18,7 @@ type keyReinstateCommand struct {
 	Key          *string `arg:"" optional:"" help:"Id of the revoked key (key_…), or the key itself. '-' reads either from standard input."`
 	Organization *string `placeholder:"ID|NAME" help:"Instead, undo one 'key revoke --organization' for this organization. Keys that were revoked in another way stay revoked, and are listed."`
 	Since        *string `placeholder:"TIME" help:"With --organization, the time that the revocation has printed, or an earlier one: RFC 3339, a date in UTC, or an age such as 2h. If that covers several revocations, the command only lists them."`
-	Note         string  `placeholder:"TEXT" help:"Reason, for the audit log (operators)."`
+	Note         string  `placeholder:"TEXT" help:"An operator's reason, for the audit log. Only operators and sellers can read it."`
 	keyFlags
 }
 

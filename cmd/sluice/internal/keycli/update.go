@@ -22,7 +22,7 @@ type keyUpdateCommand struct {
 	Expires  *string           `placeholder:"TIME" help:"When the key expires: RFC 3339, a date in UTC, or a lifetime such as 30d."`
 	keyLimitFlags
 	Clear []string `placeholder:"FIELD" help:"Remove scope, owner, metadata, network, expires or limit."`
-	Note  string   `placeholder:"TEXT" help:"Reason, for the audit log (operators)."`
+	Note  string   `placeholder:"TEXT" help:"An operator's reason, for the audit log. Only operators and sellers can read it."`
 	namedKey
 }
 

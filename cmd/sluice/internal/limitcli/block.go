@@ -131,7 +131,7 @@ func (c *blockListCommand) Run(ctx context.Context, env shell.Env) error {
 
 type blockRemoveCommand struct {
 	networkList
-	Note string `placeholder:"TEXT" help:"Reason, for the audit log."`
+	Note string `placeholder:"TEXT" help:"Reason, for the audit log. Only operators and sellers can read it."`
 	adminclient.Flags
 }
 
