@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"sluice/authapi/credential"
 	"sluice/authapi/internal/header"
 	"sluice/authapi/requestlog"
 )
@@ -34,5 +35,10 @@ func (c *Call) recordForProbe() {
 		if c.edge.records.Probes.Keep(target, record) {
 			return
 		}
+	}
+	// Programs call the plain check with their credentials all the time. Such a call must not take the probes' lock.
+	plainCall := c.to.need.Bad == nil && c.Principal.Method != credential.MethodAnonymous
+	if c.to.kind == KindCheck && !c.described.Given && !plainCall {
+		c.edge.records.Probes.KeepUnmarked(record())
 	}
 }

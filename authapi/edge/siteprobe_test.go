@@ -3,6 +3,7 @@ package edge_test
 import (
 	"net/http"
 	"net/netip"
+	"slices"
 	"testing"
 
 	"sluice/authapi"
@@ -140,5 +141,31 @@ func TestProbe_NamesAnUntrustedProxy(t *testing.T) {
 		if len(records) != 1 || records[0].UntrustedProxy != want {
 			t.Errorf("gRPC with %s: got %+v, want the proxy %q", list, records, want)
 		}
+	}
+}
+
+// A balancer removes the probe's marker with the path. The record then has the id that the client gets.
+func TestProbe_RecordsChecksWithoutAPath(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, _ *authapi.Route) { apitest.TrustLoopback(c) })
+	key := e.PutKey(nil)
+	var want, got []string
+	records := probed(e, func() {
+		for _, a := range []apitest.Answer{
+			e.Do("GET", "/api/v1/auth/verify?described=1", "", "X-API-Key", key), e.Verify("X-API-Key", "sk_live_wrong"), e.Verify(),
+		} {
+			want = append(want, a.Header.Get("X-Request-Id"))
+		}
+		e.Want(e.Verify("X-API-Key", key), 200, "")
+		e.Want(e.Described("GET", "/api/v1/events"), 200, "")
+	})
+	for _, r := range records {
+		if r.Request != requestlog.UnmarkedRequest || r.Path != "" {
+			t.Errorf("a record is %+v, want no number and no path", r)
+		}
+		got = append(got, r.RequestID)
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("the records have the ids %q, want %q", got, want)
 	}
 }

@@ -26,6 +26,10 @@ const (
 	MaxProbes = 32
 	// MaxProbeRecords is how many records a node keeps for one probe.
 	MaxProbeRecords = 2048
+	// UnmarkedRequest is the number in the record of a check that has no probe's marker: see [Probes.KeepUnmarked].
+	UnmarkedRequest = -1
+	// maxUnmarked is how many such records a node keeps for one probe. They have their own bound, because any client can cause them.
+	maxUnmarked = 256
 )
 
 var (
@@ -90,6 +94,7 @@ type probe struct {
 	id       []byte
 	expiry   *time.Timer
 	records  []ProbeRecord
+	unmarked []ProbeRecord
 	overflow bool
 }
 
@@ -141,7 +146,7 @@ func (p *Probes) End(id string) (records []ProbeRecord, complete bool) {
 	} else {
 		p.running.Store(nil)
 	}
-	return slices.Clone(ended.records), !ended.overflow
+	return slices.Concat(ended.records, ended.unmarked), !ended.overflow
 }
 
 // Keep keeps the result of record if the query of target marks a request of a running probe. It reports whether that is so.
@@ -167,4 +172,17 @@ func (p *Probes) Keep(target []byte, record func() ProbeRecord) bool {
 		running.records = append(running.records, r)
 	}
 	return true
+}
+
+// KeepUnmarked gives all running probes the record of a check without a path. The marker is lost with the path, so a probe recognizes
+// its own checks by their request ids.
+func (p *Probes) KeepUnmarked(r ProbeRecord) {
+	r.Request = UnmarkedRequest
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, running := range p.list() {
+		if len(running.unmarked) < maxUnmarked {
+			running.unmarked = append(running.unmarked, r)
+		}
+	}
 }

@@ -59,6 +59,18 @@ func TestProbes_AreBounded(t *testing.T) {
 	}
 }
 
+func TestProbes_UnmarkedChecksDisplaceNothing(t *testing.T) {
+	var p Probes
+	p.Begin(probeID)
+	for range 2 * MaxProbeRecords {
+		p.KeepUnmarked(ProbeRecord{})
+	}
+	keep(&p, "/?"+ProbeQuery(probeID, 1))
+	if records, complete := p.End(probeID); len(records) != 1+maxUnmarked || records[0].Request != 1 || !complete {
+		t.Errorf("got %d records, and complete is %v; want the marked one and %d others", len(records), complete, maxUnmarked)
+	}
+}
+
 func TestProbes_EndAfterAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var p Probes

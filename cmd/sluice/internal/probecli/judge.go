@@ -37,8 +37,15 @@ const (
 // rules are in the order of the report, the gravest first.
 var rules = []rule{
 	{
+		"path_lost", "the checks of these requests have reached a node without their path, so no route applies",
+		"Send the proxy's checks straight to the nodes, because a load balancer removes the path. " +
+			"If they pass no balancer, the proxy must name the path in X-Forwarded-Uri.",
+		findLostPath,
+	},
+	{
 		"unchecked", "no node has checked these requests",
-		"Use the proxy files of this release. In nginx, give the location its include, and look for a rewrite or return in the server. " +
+		"If the proxy's checks go through a load balancer, send them straight to the nodes. Otherwise, use the proxy files of this release. " +
+			"In nginx, give the location its include, and look for a rewrite or return in the server. " +
 			"In Caddy, look for a handle or route that runs before the check. " +
 			"If the site only redirects, probe the URL that it redirects to. The proxy must pass the query on, and ask this cluster.",
 		findUnchecked,
@@ -139,8 +146,15 @@ func judgeNodes(gaps []adminapi.ProbeGaps) (findings []finding) {
 	return findings
 }
 
+func findLostPath(r *request, _ bool) string {
+	if !r.pathLost || r.Status == 0 {
+		return ""
+	}
+	return fmt.Sprintf("the site returned %d", r.Status)
+}
+
 func findUnchecked(r *request, complete bool) string {
-	if !complete || r.Status == 0 || len(r.Records) > 0 || upstreamFailed(r.Status) {
+	if !complete || r.pathLost || r.Status == 0 || len(r.Records) > 0 || upstreamFailed(r.Status) {
 		return ""
 	}
 	// For "location /api/", nginx redirects /api by itself. The operator has not named this URL, and the path below it is tried too.
@@ -181,7 +195,7 @@ func findOtherPath(r *request, _ bool) string {
 		checked := unescaped(record.Path)
 		switch {
 		case !record.ForwardAuth: // the gateway gives the application exactly the path that it has checked
-		case checked == sent:
+		case checked == sent, r.pathLost:
 		case checked == "":
 			// A node reads no description from a proxy that it does not trust, nor if it refuses the check beforehand.
 			if record.UntrustedProxy == "" && decided(record) && record.Code != "address_blocked" {

@@ -28,6 +28,11 @@ type report struct {
 func newReport(trials []*trial, trusted []string, gaps []adminapi.ProbeGaps) *report {
 	r := &report{ExtraRequests: []*request{}, Findings: []finding{}}
 	for _, t := range trials {
+		// Caddy and Traefik pass a check's request id on only with a refusal. The URL's other requests have taken the same way.
+		lost := slices.ContainsFunc(t.requests(), func(sent *request) bool { return sent.pathLost })
+		for _, sent := range t.requests() {
+			sent.pathLost = lost
+		}
 		r.Requests = append(r.Requests, t.requests()...)
 		r.ExtraRequests = append(r.ExtraRequests, t.extras()...)
 	}

@@ -40,8 +40,10 @@ type request struct {
 
 	target
 	location string // the path to which the response redirects, or ""
+	id       string // the response's X-Request-Id, or ""
 	body     body
 	from     netip.Addr // the probe's end of the connection
+	pathLost bool       // a node has got a check about this URL without the URL
 }
 
 func newRequest(t target, key keyChoice, v variant) *request {

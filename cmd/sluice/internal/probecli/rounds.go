@@ -112,12 +112,23 @@ func (p *prober) end(ctx context.Context) error {
 		return fmt.Errorf("collect the nodes' records: %w", err)
 	}
 	p.gaps = append(p.gaps, ended.ProbeGaps)
-	for _, r := range ended.Records {
-		if r.Request >= 0 && r.Request < len(p.marked) {
-			p.marked[r.Request].Records = append(p.marked[r.Request].Records, r)
+	assign(ended.Records, p.marked)
+	return nil
+}
+
+// assign gives each request its records. marked has the requests by the number in their marker.
+func assign(records []requestlog.ProbeRecord, marked []*request) {
+	for _, record := range records {
+		if record.Request == requestlog.UnmarkedRequest {
+			record.Request = slices.IndexFunc(marked, func(r *request) bool { return r.id == record.RequestID })
+			if record.Request >= 0 {
+				marked[record.Request].pathLost = true
+			}
+		}
+		if record.Request >= 0 && record.Request < len(marked) {
+			marked[record.Request].Records = append(marked[record.Request].Records, record)
 		}
 	}
-	return nil
 }
 
 // each calls do for some trials at a time, and waits for all.

@@ -50,7 +50,7 @@ func (s *sender) send(ctx context.Context, r *request, marker string) {
 		return
 	}
 	defer response.Body.Close()
-	r.Status = response.StatusCode
+	r.Status, r.id = response.StatusCode, response.Header.Get("X-Request-Id")
 	if to, err := response.Location(); err == nil {
 		r.location = to.Path
 	}
