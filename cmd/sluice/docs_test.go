@@ -56,7 +56,7 @@ func TestREADME_PreviewIsFromTheManual(t *testing.T) {
 
 // Each HAProxy in the manual and in deploy prefers fresh nodes, and falls back to the others.
 func TestBalancers_HaveBothChecks(t *testing.T) {
-	checks, found := regexp.MustCompile(`httpchk GET (/readyz\S*)|use_backend (sluice_stale)`), 0
+	checks, found := regexp.MustCompile(`httpchk GET (/readyz\S*)|use_backend sluice\w*(_stale)`), 0
 	for _, pattern := range []string{"*.md", "docs/*/*.md", "docs/examples/*/*.md", "deploy/*.cfg", "deploy/*/*.cfg"} {
 		files, _ := filepath.Glob("../../" + pattern)
 		for _, file := range files {
@@ -72,7 +72,7 @@ func TestBalancers_HaveBothChecks(t *testing.T) {
 				continue
 			}
 			found++
-			if want := []string{"sluice_stale", "/readyz?noleader&fresh", "/readyz?noleader"}; !slices.Equal(slices.Compact(got), want) {
+			if want := []string{"_stale", "/readyz?noleader&fresh", "/readyz?noleader"}; !slices.Equal(slices.Compact(got), want) {
 				t.Errorf("%s has %q, want %q", file, got, want)
 			}
 		}

@@ -2,7 +2,8 @@
 -- not, the client gets Sluice's own answer.
 -- If a line marked "vital" is missing or misspelt, requests can pass without a key, and Sluice cannot tell.
 
-local checks = "http://127.0.0.1:8001/api/v1/auth/verify" -- the frontend of that name in haproxy.cfg
+-- The frontend of that name in haproxy.cfg. With the query, a node refuses a check that has lost its path at a load balancer.
+local checks = "http://127.0.0.1:8001/api/v1/auth/verify?described=1"
 local timeout = 4000 -- milliseconds; more than its backend takes for two nodes
 
 -- What a check is decided by. Nothing else of the client's goes along. The last three override the method in some applications; take them off

@@ -31,6 +31,13 @@ http:
       rule: "HeaderRegexp(`X-Auth-Method`, `^(anonymous|api_key|jwt)$`)"
       priority: 1 # vital: or this router takes the requests of yours, and skips their middlewares
       service: app
+    # Sign-in and Sluice's other calls need no check. Enable these lines to serve Sluice's own name:
+    # sluice-api:
+    #   entryPoints: ["web"]
+    #   rule: "Host(`auth.example.com`)"
+    #   priority: 1000001
+    #   service: sluice-api
+
     sluice:
       entryPoints: ["sluice"]
       # Without trustedIPs in traefik.yml, a check loses this header and would pass as anonymous. It gets a 404 instead.
@@ -41,7 +48,8 @@ http:
   middlewares:
     sluice:
       forwardAuth:
-        address: "http://127.0.0.1:8001/api/v1/auth/verify"
+        # With the query, a node refuses a check that has lost its path at a load balancer.
+        address: "http://127.0.0.1:8001/api/v1/auth/verify?described=1"
         # false: Traefik says what the request is, and nothing that came along does. true only behind a load balancer as in traefik.yml.
         trustForwardHeader: false
         # What a check is decided by. Nothing else of the client's goes along. The last three override the method in some applications.
@@ -94,6 +102,12 @@ http:
       loadBalancer:
         servers:
           - url: "http://127.0.0.1:9000"
+    # Enable these lines too for Sluice's own name:
+    # sluice-api:
+    #   loadBalancer:
+    #     servers: [{ url: "http://127.0.0.1:8080" }, { url: "http://127.0.0.1:8081" }, { url: "http://127.0.0.1:8082" }]
+    #     healthCheck: { path: "/readyz?noleader", interval: 500ms, timeout: 1s }
+
     # Nodes that are in touch with a leader come first. With on_failure = "serve", the others answer if there is no such node.
     sluice:
       failover:

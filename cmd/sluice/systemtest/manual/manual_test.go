@@ -37,6 +37,7 @@ var claims = []claim{
 	{"docs/protect/proxies.md", "nginx", "cmd/sluice/systemtest/manual/nginx_test.go", 1},
 	{"docs/protect/proxies.md", "caddyfile", "cmd/sluice/systemtest/manual/nginx_test.go", 1},
 	{"docs/protect/nginx.md", "yaml", "cmd/sluice/systemtest/proxies/forwardauth_hosts_test.go", 1},
+	{"docs/reference/forward-auth.md", "haproxy", "cmd/sluice/systemtest/proxies/balancers_test.go", 1},
 	{"docs/operate/https.md", "sh", "deploy/check/systemd", 1},
 	{"docs/operate/install.md", "sh", "deploy/check/containers", 7},
 	{"docs/operate/install.md", "yaml", "deploy/check/containers", 1},

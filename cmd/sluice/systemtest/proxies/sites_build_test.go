@@ -14,6 +14,9 @@ import (
 
 // This file builds a site from the shipped files and some lines of its own, and runs it. sites_lines_test.go has the lines.
 
+// nginxDirectory is where the shipped files let nginx write.
+const nginxDirectory = "/tmp/sluice-nginx"
+
 // siteRoutes require a credential everywhere except below /open, and the scope triggers:write below /admin.
 const siteRoutes = `SLUICE_ROUTES=[
 	{ name = "all", path = "/", rules = [{ methods = ["*"] }] },
@@ -88,7 +91,7 @@ var (
 	}}
 	haproxySite = &siteProxy{
 		name: "HAProxy", program: "haproxy", file: "haproxy.cfg", beside: []string{"haproxy.lua"}, command: commandInDirectory("-db", "-f"),
-		places: map[sitePlace]string{aboveSluice: `bind 127.0.0.1:8000\n`, belowSluice: `set-header RateLimit %.*\n`, atTheEnd: `use_backend sluice if metadata.*\n`},
+		places: map[sitePlace]string{aboveSluice: `bind 127.0.0.1:8000\n`, belowSluice: `set-header RateLimit %.*\n`, atTheEnd: `use_backend sluice(_checks)? if metadata.*\n`},
 	}
 	traefikSite = &siteProxy{
 		name: "Traefik", program: "traefik", file: "traefik/dynamic.yml", beside: []string{"traefik/traefik.yml"}, main: true,
@@ -132,7 +135,7 @@ func (s site) text(t *testing.T, root string, nodes int) string {
 	}
 	var text string
 	if s.proxy == nginxSite {
-		text = harness.AroundSite("/tmp/sluice-nginx", copied.GuideSite(t))
+		text = harness.AroundSite(nginxDirectory, copied.GuideSite(t))
 		if nodes > 1 {
 			text = harness.ForThreeNodes(text)
 		}

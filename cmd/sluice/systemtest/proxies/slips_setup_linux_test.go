@@ -24,8 +24,6 @@ import (
 )
 
 const (
-	// nginxDirectory is where the shipped files let nginx write.
-	nginxDirectory = "/tmp/sluice-nginx"
 	// shortPatience bounds the wait for a program that a slip may have made deaf. fullPatience is for one that must answer.
 	shortPatience = 3 * time.Second
 	fullPatience  = 3 * harness.ReadyWithin

@@ -64,8 +64,8 @@ func SelfSigned(t *testing.T, dir string) *x509.CertPool {
 const (
 	SiteName   = "api.example.com"
 	NinetyDays = 90 * 24 * time.Hour
-	// balancerHost is the balancer's own address, so that the nodes expect no PROXY header from the test.
-	balancerHost = "127.0.0.9"
+	// BalancerHost is the balancer's own address, so that the nodes expect no PROXY header from the test.
+	BalancerHost = "127.0.0.9"
 )
 
 // HTTPSSite is a cluster from `sluice init --domain` with its own authority. Several nodes are behind deploy/haproxy-tcp.cfg.
@@ -128,7 +128,7 @@ func (s *HTTPSSite) startBalancer() (port int) {
 	}
 	text := RepositoryFile(s.T, "deploy/haproxy-tcp.cfg")
 	file := filepath.Join(s.Dir, "haproxy.cfg")
-	WriteExample(s.T, file, strings.NewReplacer("bind :443", "bind "+LoopbackAt(port), "mode tcp", "mode tcp\n    source "+balancerHost,
+	WriteExample(s.T, file, strings.NewReplacer("bind :443", "bind "+LoopbackAt(port), "mode tcp", "mode tcp\n    source "+BalancerHost,
 		"10.0.0.1:443", LoopbackAt(s.Port), "10.0.0.2:443", LoopbackAt(s.Port+1), "10.0.0.3:443", LoopbackAt(s.Port+2)).Replace(text))
 	cmd := exec.CommandContext(s.T.Context(), NeedProgram(s.T, "haproxy"), "-db", "-n", "200", "-f", file)
 	var log LockedBuffer
@@ -141,7 +141,7 @@ func (s *HTTPSSite) startBalancer() (port int) {
 			s.T.Logf("haproxy:\n%s", log.String())
 		}
 	})
-	s.Cmd.Env = append(s.Cmd.Env, "SLUICE_TRUSTED_PROXIES="+balancerHost, "SLUICE_HTTP__PROXY_PROTOCOL=true")
+	s.Cmd.Env = append(s.Cmd.Env, "SLUICE_TRUSTED_PROXIES="+BalancerHost, "SLUICE_HTTP__PROXY_PROTOCOL=true")
 	return port
 }
 

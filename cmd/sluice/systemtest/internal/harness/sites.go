@@ -1,6 +1,7 @@
 package harness
 
 import (
+	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -93,7 +94,7 @@ var TodaysFiles = ShippedFiles(Repository)
 func (f ShippedFiles) GuideSite(t *testing.T) string {
 	t.Helper()
 	guide := "docs/protect/nginx.md"
-	if f != TodaysFiles {
+	if _, err := os.Stat(filepath.Join(string(f), guide)); err != nil {
 		guide = "docs/protect/proxies.md" // where releases up to 0.11.0 have the site
 	}
 	_, rest, _ := strings.Cut(string(ReadFile(t, filepath.Join(string(f), guide))), "```diff\n")
