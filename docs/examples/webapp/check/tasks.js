@@ -155,6 +155,75 @@ await task('refresh in two tabs at the same moment', async () => {
   }
 });
 
+/** Signs a new user up, with a verified address, a private note, and a team that has a note. @param {string} url @param {string} name */
+async function withTeam(url, name) {
+  const visitor = await visit(url);
+  await visitor.submit('Sign up', { Address: `${name}@example.com`, Password: password });
+  await visitor.open(url + new URL((await site.nextMail(`${name}@example.com`)).link).hash);
+  await visitor.submit('Verify my address');
+  await visitor.submit('Add', { Note: 'private' });
+  await visitor.submit('Create a team', { Name: 'Crew' });
+  await visitor.submit('Add', { Note: 'shared' });
+  await visitor.press('organizations', name, 'Open');
+  return visitor;
+}
+
+/** Makes the next call to the API get the 401 of an expired token. @param {Visitor} visitor */
+const expire = (visitor) =>
+  visitor.page.route('**/notes?*', (route) => route.continue({ headers: { ...route.request().headers(), authorization: 'Bearer expired' } }), { times: 1 });
+
+for (const [mode, url] of Object.entries({ cookies: site.cookiePage, tokens: site.tokenPage })) {
+  const name = `${mode}-user`;
+  const first = await withTeam(url, name);
+  const second = await first.openTab(url);
+  /** Returns the notes and keys of an organization, and what is sent in its name. @param {string} organization */
+  const contentsOf = async (organization) => {
+    await second.press('organizations', organization, 'Open');
+    return (await Promise.all(['notes', 'keys', 'sent'].map((list) => second.entries(list)))).flat().filter((entry) => entry !== 'Welcome!');
+  };
+
+  await task(`act only in the organization that a tab shows, with ${mode}`, async () => {
+    for (const [button, fields] of Object.entries({ 'Delete all notes': {}, Add: { Note: 'misplaced' } })) {
+      await first.press('organizations', name, 'Open');
+      await second.press('organizations', 'Crew', 'Open');
+      if (mode === 'tokens') await expire(first);
+      await first.submit(button, fields, /moved to another team/);
+      await first.sees('Notes of Crew');
+    }
+    assert.deepEqual([await contentsOf(name), await contentsOf('Crew')], [['private'], ['shared']]);
+  });
+
+  await task(`click while a tab is drawn again, with ${mode}`, async () => {
+    await first.press('organizations', name, 'Open');
+    const release = await first.holdBack('**/auth/identities');
+    await Promise.all([first.page.waitForRequest('**/auth/identities'), first.page.locator('#organizations li', { hasText: 'Crew' }).getByRole('button').click()]);
+    for (const [button, fields] of Object.entries({ 'Delete all notes': {}, Invite: { 'Name or address': `guest-of-${name}@example.com` }, 'Create a key': { Name: 'mine' } })) {
+      await first.sees(`Notes of ${name}`);
+      await Promise.all([first.page.waitForRequest('**/auth/identities'), first.send(button, fields)]);
+    }
+    await release();
+    assert.deepEqual([await contentsOf(name), await contentsOf('Crew')], [['private', 'mine', `guest-of-${name}@example.com: invited`], ['shared']]);
+  });
+
+  await task(`go on after a sign-in in another tab, but not as another user, with ${mode}`, async () => {
+    await contentsOf(name);
+    await first.reload();
+    await second.submit('Sign out');
+    await second.submit('Sign in', { 'Name or address': name, Password: password });
+    if (mode === 'cookies') await first.submit('Add', { Note: 'not repeated' }, /new session/);
+    await first.submit('Add', { Note: 'later' });
+    assert.deepEqual((await first.entries('notes')).slice(-2), ['private', 'later']);
+
+    await second.submit('Sign out');
+    await second.submit('Sign in', { 'Name or address': 'bob', Password: password });
+    await first.submit('Sign out everywhere', {}, /another user has signed in/);
+    await first.reload();
+    await first.sees('Notes of bob');
+    await second.submit('Sign out');
+  });
+  await first.page.context().close();
+}
+
 await task('invite by username, accept, and change the role', async () => {
   await ada.submit('Invite', { 'Name or address': 'bob' });
   await bob.reload();

@@ -76,6 +76,19 @@ export class Visitor {
     return this.settled();
   }
 
+  /** Holds the requests for some URLs back. It returns a function that lets them go. @param {string} pattern */
+  async holdBack(pattern) {
+    let release = () => {};
+    const released = new Promise((resolve) => {
+      release = () => resolve(undefined);
+    });
+    await this.page.route(pattern, (route) => released.then(() => route.continue()));
+    return () => {
+      release();
+      return this.page.unrouteAll({ behavior: 'wait' });
+    };
+  }
+
   /** Returns the texts of a list's entries, without their buttons. @param {string} list */
   entries(list) {
     return this.page.locator(`#${list} li`).evaluateAll((items) => items.map((item) => item.firstChild?.textContent));

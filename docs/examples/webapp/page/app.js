@@ -6,8 +6,11 @@ import { begin, call, config, finishProvider, forget, hasCode, isSignedIn, prepa
 
 const linkPath = '/auth/identities/company/link';
 
-/** The id of the organization that the session is for. */
+/** The id of the organization whose heading is drawn. The session may be in another one, because any tab can switch it. */
 let organization = '';
+
+/** Returns the URL of an organization's notes. The API refuses it if the session is in another organization. @param {string} id */
+const notesOf = (id) => `${config.api}?organization=${id}`;
 
 /** What a link in a mail has brought: its kind, and perhaps a code. It waits for a click, because mail scanners open links. */
 let mailed = new URLSearchParams();
@@ -103,8 +106,8 @@ const actions = {
     return `Save this key: ${key}`;
   },
 
-  addNote: (fields) => call('POST', config.api, fields),
-  clearNotes: () => call('DELETE', config.api),
+  addNote: (fields) => call('POST', notesOf(organization), fields),
+  clearNotes: () => call('DELETE', notesOf(organization)),
 };
 
 /** Never resolves, so that the page stays busy until it is gone. @param {string} url */
@@ -137,11 +140,11 @@ function list(id, entries, describe) {
   );
 }
 
-/** Draws the first page of each list. */
-async function drawLists() {
-  const members = `/organizations/${organization}/members`;
+/** Draws the first page of each list. @param {string} next the id of the session's organization */
+async function drawLists(next) {
+  const members = `/organizations/${next}/members`;
   /** @type {{role: string, notes: string[]}} */
-  const { role, notes } = await call('GET', config.api);
+  const { role, notes } = await call('GET', notesOf(next));
   /** @type {Promise<[Schemas['OrganizationList'], Schemas['InvitationList'], Schemas['MemberList'], Schemas['SessionList'], Schemas['IdentityList']]>} */
   const lists = Promise.all([
     call('GET', '/organizations'),
@@ -153,10 +156,11 @@ async function drawLists() {
   const [organizations, invitations, people, sessions, identities] = await lists;
   const manages = ['owner', 'admin'].includes(role);
   /** @type {Schemas['Invitation'][]} */
-  const sent = manages ? (await call('GET', `/organizations/${organization}/invitations?include_ended=true`)).data : [];
+  const sent = manages ? (await call('GET', `/organizations/${next}/invitations?include_ended=true`)).data : [];
   /** @type {Schemas['APIKey'][]} */
-  const keys = manages ? (await call('GET', `/api-keys?organization_id=${organization}`)).data : [];
+  const keys = manages ? (await call('GET', `/api-keys?organization_id=${next}`)).data : [];
 
+  organization = next; // not earlier, because the user can click while the previous heading is still shown
   element('#organization').textContent = `Notes of ${organizations.data.find(({ id }) => id === organization)?.name}, as ${role}`;
   list('#notes', notes, (note) => [note]);
   list('#organizations', organizations.data, ({ id, name }) => [name, { Open: () => refresh(id) }]);
@@ -182,7 +186,6 @@ async function draw() {
   /** @type {Schemas['Me'] | undefined} */
   const me = isSignedIn() ? await call('GET', '/auth/me').catch((error) => (isSignedIn() ? Promise.reject(error) : undefined)) : undefined;
   const user = me?.user;
-  organization = me?.auth.organization_id ?? '';
   element('#signed-out').hidden = Boolean(user);
   element('#signed-in').hidden = !user;
   element('#unverified').hidden = !user || user.email_verified;
@@ -193,7 +196,7 @@ async function draw() {
   element('#invited').hidden = mailed.get('kind') !== 'invitation';
   element('#invited').textContent = 'To see the invitation, sign in or sign up with the invited address, and verify it.';
   element('#user').textContent = `${user?.username} <${user?.email}>`;
-  if (user?.email_verified) await drawLists();
+  if (user?.email_verified) await drawLists(me?.auth.organization_id ?? '');
 }
 
 /** Runs an action, and shows its result. @param {() => Promise<unknown>} action */

@@ -21,6 +21,9 @@ export const hasCode = (error, code) => error instanceof Failure && error.proble
 /** The access token, or with cookies the CSRF token. It is empty after a reload, and while nobody is signed in. */
 let proof = '';
 
+/** The id of the user for whom this tab acts. Tabs share the session, so another tab can replace it with another user's. */
+let user = '';
+
 export const isSignedIn = () => proof !== '';
 
 /** @param {string} method @param {string} url a path is below /api/v1 @param {object} [body] @param {string} [sent] @returns {Promise<any>} */
@@ -44,13 +47,19 @@ async function send(method, url, body, sent) {
 export async function begin(path, body) {
   /** @type {Schemas['Tokens'] & {mail_sent?: boolean}} */
   const session = await send('POST', path, body);
-  proof = session.csrf_token ?? session.token;
   if (!config.cookies) localStorage.setItem('refresh_token', session.refresh_token);
+  const next = session.csrf_token ?? session.token;
+  const { id } = (await send('GET', '/auth/me', undefined, next)).user;
+  if (path === '/auth/refresh' && user && user !== id) {
+    proof = '';
+    throw new Error('another user has signed in at another tab, so nothing was changed: reload this page');
+  }
+  [proof, user] = [next, id];
   return session;
 }
 
 export function forget() {
-  proof = '';
+  [proof, user] = ['', ''];
   localStorage.removeItem('refresh_token');
 }
 
@@ -73,6 +82,10 @@ export async function call(method, url, body) {
   try {
     return await send(method, url, body, proof);
   } catch (error) {
+    if (hasCode(error, 'csrf_failed')) {
+      await refresh();
+      throw new Error('another tab has begun a new session, so nothing was changed: try again');
+    }
     // Other codes of a 401, such as invalid_credentials, are about a mistyped password. The session is still valid then.
     if (!hasCode(error, 'invalid_credential') && !hasCode(error, 'authentication_required')) throw error;
     await refresh();
