@@ -1,6 +1,7 @@
 package manual
 
 import (
+	"net/http/httptest"
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
@@ -23,5 +24,8 @@ func TestManual_PythonExamples_Long(t *testing.T) {
 	expect(verify, "", "admitted: hooli")
 	expect(verify, "CALLER_KEY=$SERVICE_KEY", "refused: insufficient_scope")
 	expect(verify, "CALLER_KEY=guessed", "refused: invalid_credential")
+	closed := httptest.NewServer(nil)
+	closed.Close()
+	expect(verify, "NODE="+closed.URL, "refused: cluster_unavailable")
 	harness.StartReadersNode(t).Follow(t, commands)
 }

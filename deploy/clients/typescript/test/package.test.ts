@@ -28,22 +28,33 @@ test("the packed package installs, has its types, and runs the examples of docs/
     import express from "express";
     import { rateLimit } from "express-rate-limit";
     const app = express().set("env", "test"), nodes = process.argv.slice(2), key = String(process.env.SERVICE_KEY);
-    const orderNonce = "pay_1", secret = "whsec_c2VjcmV0";
+    const secret = "whsec_c2VjcmV0";
     ${[...fences].map((fence) => fence[1]).join("")}
+    const made = await subscribe("cus_2", "pay_1");
+    console.log((await sluice.getOwner("cus_2")).plan);
+    const limited = await sluice.createKey({ name: "limited", owner: "cus_3", scopes: ["events:read"], rate_limit: { limit: 1, window_seconds: 3600 } });
+    await sluice.createGrant((await sluice.createBalance({ policy: "credits", owner: "cus_3" })).id, { amount: 1000, reference: "pay_2" });
     const server = app.use((_, response) => response.send("ok")).listen(0, "127.0.0.1", async () => {
       const send = fetch;
-      async function show(path: string, credential = made.key, method = "GET") {
+      async function show(path: string, credential = made, method = "GET") {
         const response = await send("http://127.0.0.1:" + Object(server.address()).port + path, { method, headers: { "X-API-Key": credential } });
         console.log(response.ok ? await response.text() : String(response.status));
       }
       for (const path of ["/events", "/news", ...Array(3).fill("/export"), ...Array(6).fill("/search")]) await show(path);
       await show("/events", "wrong");
       await show("/webhook", "", "POST");
+      for (const credential of ["", "wrong", made, limited.key, limited.key]) await show("/picture", credential);
       globalThis.fetch = () => Promise.reject(new Error("the cluster is down"));
-      for (const path of ["/events", "/news"]) await show(path);
+      for (const path of ["/events", "/export", "/search", "/preview", "/picture", "/news"]) await show(path);
+      console.log(await subscribe("cus_4", "pay_4").catch((error) => error.name));
       server.close().closeAllConnections();
     });`);
   await run(join(root, "node_modules/.bin/tsc"), "--module", "nodenext", "--lib", "es2023", "--strict", "--skipLibCheck", "example.mts");
-  const lines = (await run(join(root, "../run-example"), join(dev.dir, "../sluice"), "node", "example.mjs")).split("\n");
-  assert.equal(lines.join(), "pro,cus_2,cus_2,started,started,429,ok,ok,ok,ok,ok,429,401,400,503,unknown");
+  for (const express of ["express", "express4"]) {
+    rmSync(join(cwd, "node_modules/express"));
+    symlinkSync(join(root, "node_modules", express), join(cwd, "node_modules/express"));
+    const lines = (await run(join(root, "../run-example"), join(dev.dir, "../sluice"), "node", "example.mjs")).split("\n");
+    const [usual, holds, outage] = ["pro,cus_2,cus_2,started,started,429,ok,ok,ok,ok,ok,429,401,400", "401,401,402,picture,429", "503,503,503,503,503,unknown,UnavailableError"];
+    assert.equal(lines.join(), [usual, holds, outage].join(), express);
+  }
 });

@@ -40,7 +40,7 @@ async function buildExamples(t: TestContext) {
   write("go.mod", `module billing\ngo 1.24\nrequire ${module} v0.0.0\nreplace ${module} => ${JSON.stringify(join(root, "../go"))}\n`);
   write("main.go", `
     package main
-    import ("context"; "fmt"; "io"; "log"; "net/http"; "net/http/httptest"; "os"; sluice "${module}")
+    import ("cmp"; "context"; "fmt"; "io"; "log"; "net/http"; "net/http/httptest"; "os"; sluice "${module}")
     func main() {
       nodes, key := os.Args[1:], os.Getenv("SERVICE_KEY")
       ${example("go")}
