@@ -82,7 +82,7 @@ func grantedScopes(c *edge.Call, asked string) ([]string, error) {
 		}
 	}
 	if unlisted := c.Settings.Ungrantable(scopes); c.Principal.SelfService && unlisted != nil {
-		return nil, invalidScope("the API key's organization has only the scopes in scopes.self_service, which lacks " + unlisted[0])
+		return nil, invalidScope("the API key's organization cannot grant the scope " + unlisted[0])
 	}
 	return scopes, nil
 }

@@ -43,5 +43,5 @@ func (s *Service) checkGrant(c *edge.Call, organizationID string, scopes, had []
 	if list := c.Settings.SelfServiceScopes(); len(list) > 0 {
 		granted = "only " + strings.Join(list, " ")
 	}
-	return web.Invalid("scopes", "must not have "+strings.Join(unlisted, " ")+", because this organization can grant "+granted+" (scopes.self_service)")
+	return web.Invalid("scopes", "must not have "+strings.Join(unlisted, " ")+", because this organization can grant "+granted)
 }

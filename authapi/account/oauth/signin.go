@@ -14,14 +14,9 @@ import (
 	"sluice/raftfsm/state"
 )
 
-func (s *Service) errEmailInUse(a address) *web.Problem {
+func (s *Service) errEmailInUse() *web.Problem {
 	detail := "an account has this e-mail address already: sign in to it another way, and link this identity to it, or ask an operator for a one-time link"
-	if a.assurance == vouched {
-		detail += "; if the account is not yours, take_email=true claims the address"
-	} else {
-		detail += "; if you cannot sign in, " + s.accounts.ResetAdvice()
-	}
-	return web.NewProblem(http.StatusConflict, "email_in_use", detail)
+	return web.NewProblem(http.StatusConflict, "email_in_use", detail+"; if you cannot sign in, "+s.accounts.ResetAdvice())
 }
 
 // errNoAccount is the same whether or not an account has one of the person's addresses.
@@ -185,7 +180,7 @@ func (s *Service) registerPerson(ctx context.Context, c *edge.Call, p *provider,
 	})
 	if cluster.RefusedWith(err, state.CodeEmailTaken) {
 		owner, ownerErr := s.accounts.UserWithEmail(email)
-		return nil, errors.Join(s.refuseAddress(c, p, who, s.errEmailInUse(primary), owner), ownerErr)
+		return nil, errors.Join(s.refuseAddress(c, p, who, s.errEmailInUse(), owner), ownerErr)
 	}
 	if err == nil {
 		s.accounts.MailFirstCode(c, &user)

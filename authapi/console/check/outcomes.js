@@ -106,6 +106,36 @@ const steps = {
     }
   },
 
+  async 'a tab acts in the organization that it shows, wherever another tab has moved the session'() {
+    const other = JSON.parse(await cluster.shell('sluice org create Elsewhere --output json')).id;
+    await cluster.shell('sluice member add Elsewhere sam --role admin');
+    await goTo(support, `keys?org=${organization_id}`);
+    await support.begin('New key', { Name: 'Made in the first tab' });
+    const second = await support.page.context().newPage();
+    await second.goto(new URL(`#/keys?org=${other}`, support.page.url()).href);
+    const status = await second.evaluate(async (id) => {
+      const headers = { 'X-Session-Mode': 'console', 'Content-Type': 'application/json' };
+      const { csrf_token: csrf } = await (await fetch('/console/session', { headers })).json();
+      const body = JSON.stringify({ organization_id: id });
+      return (await fetch('/api/v1/auth/refresh', { method: 'POST', headers: { ...headers, 'X-CSRF-Token': csrf }, body })).status;
+    }, other);
+    assert.equal(status, 200);
+    await second.close();
+    await support.send('Create key');
+    await support.press('Done');
+    assert.match(await cluster.shell('sluice key list --organization default'), /Made in the first tab/);
+    assert.doesNotMatch(await cluster.shell('sluice key list --organization Elsewhere'), /Made in the first tab/);
+  },
+
+  async 'a new owner gets no warning that it is new, but the id of an organization does'() {
+    await goTo(operator, `owners?org=${organization_id}`);
+    await operator.change('New owner', { Id: 'cus_2' }, 'Create');
+    assert.equal(await operator.acknowledge(), '');
+    await goTo(operator, `owners?org=${organization_id}`);
+    await operator.change('New owner', { Id: organization_id }, 'Create');
+    assert.match(await operator.acknowledge(), /this is the id of an organization/);
+  },
+
   async 'a tab continues after a sign-in in another tab, but not as another user'() {
     await goTo(support, 'owners/cus_1');
     await support.begin('Rename', { Name: 'Acme' });

@@ -185,11 +185,12 @@ const limitFields = component((/** @type {{v: Values}} */ { v }) => {
 /** @param {Values} v @param {string[] | undefined} listed all that the organization can grant, if that is limited @param {View} [extra] */
 function form(v, listed, extra) {
   const offer = listed
-    ? `By \`scopes.self_service\`, this organization can grant ${listed.length ? `only ${listed.join(', ')}` : 'none of the application’s scopes'}. Resources: ${ownResources()?.join(', ')}.`
+    ? `For the application, this organization can grant ${listed.length ? `only ${listed.join(', ')}` : 'none'}${isOperator() ? ' (`scopes.self_service`)' : ''}. For managing the organization, the resources are ${ownResources()?.join(', ')}.`
     : `Resources: ${session.get()?.scope_resources?.join(', ')}.`;
   const input = (/** @type {Field} */ f) => field({ value: v[f.name], ...f });
+  const hasOwner = !listed || v.owner; // otherwise the organization counts as the owner
   return [
-    fields(input({ label: 'Name', name: 'name', required: true }), input({ label: 'Owner', name: 'owner', placeholder: 'your customer’s id, if any' })),
+    fields(input({ label: 'Name', name: 'name', required: true }), hasOwner && input({ label: 'Owner', name: 'owner', placeholder: 'your customer’s id, if any' })),
     input({
       label: 'Scopes', name: 'scopes', placeholder: 'none',
       hint: `A key without scopes passes rules that require no scope, and cannot manage anything. Each is \`resource:action\`. ${offer}`,
@@ -200,7 +201,7 @@ function form(v, listed, extra) {
       ${input({ label: 'Allowed networks', name: 'allowed_networks', hint: 'Such as `192.0.2.0/24`. Leave it empty to allow all.' })}
       ${input({ label: 'Metadata', name: 'metadata', rows: 2, hint: 'One `name=value` on each line.' })}
     </div></details>`,
-    isOperator() && input({ label: 'Note', name: 'note', placeholder: 'your reason, for the audit log' }),
+    isOperator() && input({ label: 'Note', name: 'note', placeholder: 'your reason, for the audit log', hint: 'Only operators and sellers can read it.' }),
   ];
 }
 

@@ -189,7 +189,10 @@ const create = ({ id: org, name, seller }, plans) => change({
   call(v) {
     const owner = v.owner.trim();
     const call = update({ org, owner }, { name: v.name || undefined, plan: v.plan || undefined, anchor_day: +v.anchor_day || undefined });
-    return { ...call, send: (hear) => refuseExisting(org, owner).then(() => call.send(hear)) };
+    // The node cannot tell a new owner from a mistyped one, and warns of both.
+    const others = (/** @type {string} */ warnings) =>
+      warnings.split(`${owner}: this owner is new in `).map((part, i) => (i ? part.replace(/^.*?`sluice owner list`(, )?/, '') : part)).join('');
+    return { ...call, send: (hear) => refuseExisting(org, owner).then(() => call.send((warnings, status) => hear?.(others(warnings), status))) };
   },
   command: (v) => command({ org, owner: v.owner.trim() || 'OWNER' }, flag('name', v.name), flag('plan', v.plan), flag('anchor-day', v.anchor_day)),
   done({ owner }) {

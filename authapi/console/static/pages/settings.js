@@ -35,7 +35,8 @@ function difference(plan) {
       ['Now', 3, (c) => c.from !== null && html`<del class="bad">${code(c.from)}</del>`],
       ['Afterwards', 3, (c) => c.to !== null && html`<ins class="good">${code(c.to)}</ins>`],
     ]) : note('The settings are valid. No value changes.', 'good'),
-    standing.length > 0 && note(prose(`Earlier warnings that still hold: ${standing.length}. See \`sluice config check\`.`)),
+    standing.length > 0 && html`<details><summary>Earlier warnings that still hold: ${standing.length}</summary>
+      <div class="stack">${standing.map((text) => note(prose(sentence(text))))}</div></details>`,
     notes.map((text) => note(prose(sentence(text)), 'warn')),
     changes.length > 0 && effectsOf(plan, 'No effects: at your routes, the same callers get in, with the same limits and prices.'),
   ];
