@@ -1,7 +1,6 @@
 package manual
 
 import (
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
@@ -48,30 +47,36 @@ func TestManual_AllGuidesInNodeFile_Long(t *testing.T) {
 }
 
 // TestManual_AllGuidesInSettingsFile_Long applies all guides' lines for settings.toml at once. A stranger must pass exactly where a
-// route's own rule says so.
+// route's rule says so.
 func TestManual_AllGuidesInSettingsFile_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	n := harness.StartReadersNode(t, "SLUICE_TRUSTED_PROXIES=127.0.0.1")
+	n := harness.StartInitCluster(t, 1, "SLUICE_EDITION=2027", "SLUICE_TRUSTED_PROXIES=127.0.0.1")
 	issuer := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(issuer.Close)
 	text := allGuidesIn(t, "settings.toml", harness.ReadPage(t, "docs/start/one-node.md").Blocks("toml")[0].Text, readManual(t))
-	text = regexp.MustCompile(`http://[0-9.]+:9\d{3}`).ReplaceAllString(strings.ReplaceAll(text, "https://login.example.com", issuer.URL), "http://"+n.Application)
+	text = regexp.MustCompile(`http://[0-9.]+:9\d{3}`).ReplaceAllString(strings.ReplaceAll(text, "https://login.example.com", issuer.URL), harness.StartApplication(t))
 	n.ApplySettings(t, text)
 
+	type rule struct {
+		Methods   []string
+		Anonymous bool
+	}
 	var settings struct {
 		Routes []struct {
-			Path  string
-			Rules []struct {
-				Methods   []string
-				Anonymous bool
-			}
+			Name, Parent, Path string
+			Rules              []rule
 		}
 	}
 	if err := toml.Unmarshal([]byte(text), &settings); err != nil || len(settings.Routes) < 10 {
 		t.Fatalf("got %d routes and %v, want the guides' routes", len(settings.Routes), err)
 	}
+	rules := map[string][]rule{}
 	for _, route := range settings.Routes {
+		if route.Rules == nil {
+			route.Rules = rules[route.Parent]
+		}
+		rules[route.Name] = route.Rules
 		path := regexp.MustCompile(`\{\w+\}`).ReplaceAllString(route.Path, "1")
 		for _, method := range []string{"GET", "POST", "DELETE"} {
 			open := false
@@ -84,7 +89,7 @@ func TestManual_AllGuidesInSettingsFile_Long(t *testing.T) {
 				t.Errorf("a stranger's check of %s %s: got %v and %v, want it to pass: %v", method, path, check, err, open)
 			}
 			direct, err := harness.Send(n.URLs[0], harness.Request{Method: method, Host: harness.PublicHost, Path: path, Address: harness.NewAddress()})
-			if reached := strings.HasPrefix(string(direct.Body), fmt.Sprint(method, " ", path)); err != nil || reached && !open {
+			if reached := strings.HasPrefix(string(direct.Body), harness.ApplicationAnswer); err != nil || reached && !open {
 				t.Errorf("a stranger's %s %s: got %v and %v, want a refusal", method, path, direct, err)
 			}
 		}
