@@ -168,6 +168,9 @@ async function withTeam(url, name) {
   return visitor;
 }
 
+/** @param {Record<string, Record<string, string>>} fieldsByButton */
+const forms = (fieldsByButton) => Object.entries(fieldsByButton);
+
 /** Makes the next call to the API get the 401 of an expired token. @param {Visitor} visitor */
 const expire = (visitor) =>
   visitor.page.route('**/notes?*', (route) => route.continue({ headers: { ...route.request().headers(), authorization: 'Bearer expired' } }), { times: 1 });
@@ -183,7 +186,7 @@ for (const [mode, url] of Object.entries({ cookies: site.cookiePage, tokens: sit
   };
 
   await task(`act only in the organization that a tab shows, with ${mode}`, async () => {
-    for (const [button, fields] of Object.entries({ 'Delete all notes': {}, Add: { Note: 'misplaced' } })) {
+    for (const [button, fields] of forms({ 'Delete all notes': {}, Add: { Note: 'misplaced' } })) {
       await first.press('organizations', name, 'Open');
       await second.press('organizations', 'Crew', 'Open');
       if (mode === 'tokens') await expire(first);
@@ -197,7 +200,7 @@ for (const [mode, url] of Object.entries({ cookies: site.cookiePage, tokens: sit
     await first.press('organizations', name, 'Open');
     const release = await first.holdBack('**/auth/identities');
     await Promise.all([first.page.waitForRequest('**/auth/identities'), first.page.locator('#organizations li', { hasText: 'Crew' }).getByRole('button').click()]);
-    for (const [button, fields] of Object.entries({ 'Delete all notes': {}, Invite: { 'Name or address': `guest-of-${name}@example.com` }, 'Create a key': { Name: 'mine' } })) {
+    for (const [button, fields] of forms({ 'Delete all notes': {}, Invite: { 'Name or address': `guest-of-${name}@example.com` }, 'Create a key': { Name: 'mine' } })) {
       await first.sees(`Notes of ${name}`);
       await Promise.all([first.page.waitForRequest('**/auth/identities'), first.send(button, fields)]);
     }
