@@ -99,11 +99,11 @@ func (p *Policy) CheckCharge(routes []route.Route) error {
 	case finder != nil && len(p.Routes) == 0:
 		return errNeedsRoutes
 	case p.Hold < 0 || p.Hold > MaxCost:
-		return fmt.Errorf("want a hold of 0 to %d, not %d", MaxCost, p.Hold)
+		return fmt.Errorf("want a hold of 0 to %d, not %d: %s", MaxCost, p.Hold, price.CostUnit)
 	case p.Hold > 0 && !p.awaitsAnswers():
 		return errNeedlessHold
 	case p.HoldPerKiB < 0 || p.HoldPerKiB > MaxCost:
-		return fmt.Errorf("want a hold_per_kib of 0 to %d, not %d", MaxCost, p.HoldPerKiB)
+		return fmt.Errorf("want a hold_per_kib of 0 to %d, not %d: %s", MaxCost, p.HoldPerKiB, price.CostUnit)
 	case p.HoldPerKiB > 0 && !p.awaitsAnswers():
 		return errors.New("hold_per_kib is an advance on the cost that a response states, so it needs token_prices, cost_header or cost_fields")
 	case p.Rule.Limit > 0 && p.Hold > 0 && Never(p.Rule, p.Hold):

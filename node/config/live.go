@@ -139,7 +139,7 @@ func (c Config) readSettings(source, text string, kept, templates bool) (live Li
 	if len(text) > state.MaxSettingsText {
 		return live, []tomlfile.Problem{{Source: source, Message: fmt.Sprintf("the settings are longer than %d KiB", state.MaxSettingsText>>10)}}
 	}
-	document, plain, problem := tomlfile.Parse(source, []byte(text))
+	document, plain, problem := parse(source, []byte(text))
 	if problem != nil {
 		return live, []tomlfile.Problem{*problem}
 	}
@@ -161,7 +161,7 @@ func (c Config) readSettings(source, text string, kept, templates bool) (live Li
 		next.origins.Forget(s.key)
 	}
 	next.origins.Add(source, places)
-	set := tomlfile.NewSetter(&next, next.origins, kept)
+	set := next.newSetter(kept)
 	next.onlyLive(set, document)
 	set.SetDocument(document)
 	routes.Inherit(next.Routes, next.origins)

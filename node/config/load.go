@@ -121,12 +121,12 @@ func (c *Config) decode(path string, data []byte) (problems []tomlfile.Problem, 
 	}
 	// The first pass takes the text apart, with TOML's rules about repeated keys and tables; the second finds the place
 	// of every key; then reflection sets the values and can tell every problem instead of the first.
-	document, text, problem := tomlfile.Parse(path, data)
+	document, text, problem := parse(path, data)
 	if problem != nil {
 		return []tomlfile.Problem{*problem}, false
 	}
 	c.origins.Add(path, tomlfile.Locate(text))
-	s := tomlfile.NewSetter(c, c.origins, false)
+	s := c.newSetter(false)
 	s.SetDocument(document)
 	return s.Problems(), true
 }
@@ -299,7 +299,7 @@ func (c *Config) override(environ []string) []tomlfile.Problem {
 			return cmp.Compare(a, b)
 		})
 	})
-	s := tomlfile.NewSetter(c, c.origins, false)
+	s := c.newSetter(false)
 	fromFile := c.origins.Clone()
 	s.SkipEmpty = func(variable, key string, typ reflect.Type) bool { return c.skipEmpty(fromFile, variable, key, typ) }
 	for _, v := range variables {

@@ -21,6 +21,9 @@ import (
 type Setter struct {
 	// SkipEmpty is called for each variable that is empty, and reports whether to ignore it. If it is nil, none is ignored.
 	SkipEmpty func(variable, key string, typ reflect.Type) bool
+	// Unit returns how to write the value of a key that people tend to write in another unit, and otherwise "". It ends the refusal of
+	// such a value, in place of a guess. The keys within such a table get no guess either. Unit may be nil.
+	Unit func(key string) string
 
 	root     reflect.Value // the struct
 	origins  *Origins
@@ -54,13 +57,33 @@ func (s *Setter) Fail(key, format string, args ...any) {
 	s.problems = append(s.problems, s.origins.Problem(key, format, args...))
 }
 
+func (s *Setter) unit(key string) string {
+	if s.Unit == nil {
+		return ""
+	}
+	return s.Unit(key)
+}
+
+// failValue is Fail for a value of the wrong type.
+func (s *Setter) failValue(key, format string, args ...any) {
+	message := fmt.Sprintf(format, args...)
+	if s.unit(key) != "" {
+		message += ": " + s.unit(key)
+	}
+	s.Fail(key, "%s", message)
+}
+
 // setTable sets the fields of a struct.
 func (s *Setter) setTable(v reflect.Value, key string, table map[string]any) {
 	for _, name := range slices.Sorted(maps.Keys(table)) {
 		field, ok := FieldNamed(v, name)
 		if !ok {
 			known := FieldNames(v.Type())
-			s.Fail(Join(key, name), "%s", unknownKey(cmp.Or(advice(v, name), belongs(s.root.Type(), key, name), Suggest(name, known)), known))
+			hint := cmp.Or(advice(v, name), belongs(s.root.Type(), key, name))
+			if hint == "" && s.unit(key) == "" {
+				hint = Suggest(name, known)
+			}
+			s.Fail(Join(key, name), "%s", unknownKey(hint, known))
 			continue
 		}
 		s.origins.given[Join(key, name)] = true
@@ -127,6 +150,10 @@ func (s *Setter) set(v reflect.Value, key string, value any) {
 		v.SetBool(b)
 	case reflect.Int, reflect.Int64, reflect.Uint64:
 		n, ok := value.(int64)
+		if !ok && s.unit(key) != "" {
+			s.failValue(key, "want a whole number")
+			return
+		}
 		f, isFloat := value.(float64)
 		if isFloat && f > 0 && f <= 1 && strings.Contains(key, ".notify_at[") {
 			s.Fail(key, "want a whole percentage, not a fraction: write %.0f", max(100*f, 1))
@@ -156,7 +183,7 @@ func (s *Setter) set(v reflect.Value, key string, value any) {
 	case reflect.Struct:
 		table, ok := value.(map[string]any)
 		if !ok {
-			s.Fail(key, "want a table, not %s", describe(value))
+			s.failValue(key, "want a table, not %s", describe(value))
 			return
 		}
 		s.setTable(v, key, table)
@@ -174,7 +201,7 @@ func (s *Setter) set(v reflect.Value, key string, value any) {
 	case reflect.Slice:
 		list, ok := value.([]any)
 		if !ok {
-			s.Fail(key, "want a list in brackets, not %s", describe(value))
+			s.failValue(key, "want a list in brackets, not %s", describe(value))
 			return
 		}
 		out := reflect.MakeSlice(v.Type(), len(list), len(list))
@@ -356,7 +383,7 @@ func (s *Setter) setText(v reflect.Value, key, name, text string) {
 	case v.Kind() == reflect.Int, v.Kind() == reflect.Int64, v.Kind() == reflect.Uint64:
 		n, err := strconv.ParseInt(strings.ReplaceAll(trimmed, "_", ""), 10, 64)
 		if err != nil {
-			s.Fail(key, "want a whole number, not %s", logging.Quote(text))
+			s.failValue(key, "want a whole number, not %s", logging.Quote(text))
 			return
 		}
 		s.setInteger(v, key, n)
@@ -376,7 +403,7 @@ func (s *Setter) setText(v reflect.Value, key, name, text string) {
 		// A line break would let the text set other keys.
 		err := toml.Unmarshal([]byte("value = "+strings.ReplaceAll(trimmed, "\n", " ")), &document)
 		if err != nil || len(document) != 1 {
-			s.Fail(key, "want a value as in TOML, as in %s", example(v))
+			s.failValue(key, "want a value as in TOML, as in %s", example(v))
 			return
 		}
 		if v.Kind() == reflect.Map {

@@ -29,6 +29,15 @@ const (
 	maxMillionths = maxCost * million // nine such amounts fit into an int64
 )
 
+// These end the refusal of a price.
+const (
+	TokensUnit = "write whole units for a million tokens" + unitExample
+	FieldsUnit = "write whole units for a million of what each field counts" + unitExample
+	CostUnit   = "write whole units" + unitExample
+
+	unitExample = ": if a unit is a millionth of a dollar, 3 dollars are 3_000_000"
+)
+
 // Source says where an answer states its cost. The zero value is none.
 type Source struct {
 	// Header names a header or trailer. If the answer has Fields too, the greater cost counts.
@@ -69,7 +78,7 @@ func Compile(s Source) (*Finder, error) {
 	switch {
 	case len(s.PerMillion) > 0 && len(s.PerMillion) != len(s.Fields):
 		return nil, fmt.Errorf("cost_per_million needs one price for each of cost_fields: want %d, not %d; "+
-			"for a model's tokens, write token_prices = { input = …, output = … } instead", len(s.Fields), len(s.PerMillion))
+			"for a model's tokens, write token_prices = { input = …, output = … } instead; for other fields: %s", len(s.Fields), len(s.PerMillion), FieldsUnit)
 	case !s.IsSet() && s.PerEvent != 0:
 		return nil, errors.New("cost_per_event replaces a cost that a stream should have stated, so it needs token_prices, cost_header or cost_fields")
 	case !s.IsSet() && s.Default == 0:
@@ -81,9 +90,9 @@ func Compile(s Source) (*Finder, error) {
 	case len(s.Fields) > maxFields:
 		return nil, fmt.Errorf("want at most %d fields", maxFields)
 	case s.Default < 0 || s.Default > maxCost:
-		return nil, fmt.Errorf("want a default cost of 0 to %d", maxCost)
+		return nil, fmt.Errorf("want a default cost of 0 to %d: %s", maxCost, CostUnit)
 	case s.PerEvent < 0 || s.PerEvent > maxCost:
-		return nil, fmt.Errorf("want a cost_per_event of 0 to %d, not %d", maxCost, s.PerEvent)
+		return nil, fmt.Errorf("want a cost_per_event of 0 to %d, not %d: %s", maxCost, s.PerEvent, CostUnit)
 	}
 	m := &Finder{header: http.CanonicalHeaderKey(s.Header), prices: slices.Clone(s.PerMillion), fallback: s.Default}
 	m.perEvent, m.pricesEvents = s.PerEvent*million, s.PerEvent > 0 || s.Tokens != nil

@@ -93,8 +93,7 @@ var sheetNames = []string{"input", "cached_input", "cache_write", "output"}
 func (s *Sheet) check(fields [][]string, prices []int64) error {
 	for i, price := range s.prices() {
 		if price < 0 || price > maxMillionths {
-			return fmt.Errorf("token_prices.%s: want a price of 0 to %d, not %d: write the whole price of a million such tokens, and no discount",
-				sheetNames[i], maxMillionths, price)
+			return fmt.Errorf("token_prices.%s: want a price of 0 to %d, and no discount, not %d: %s", sheetNames[i], maxMillionths, price, TokensUnit)
 		}
 	}
 	for _, path := range slices.Concat(fields...) {
@@ -104,8 +103,8 @@ func (s *Sheet) check(fields [][]string, prices []int64) error {
 		}
 	}
 	if i := slices.IndexFunc(prices, func(price int64) bool { return price < 0 }); i >= 0 {
-		return fmt.Errorf("beside token_prices, cost_per_million has surcharges: want 0 or more, not %d; cached tokens pay token_prices.cached_input",
-			prices[i])
+		return fmt.Errorf("beside token_prices, cost_per_million has surcharges: want 0 or more, not %d; cached tokens pay token_prices.cached_input: %s",
+			prices[i], FieldsUnit)
 	}
 	return nil
 }

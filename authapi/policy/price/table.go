@@ -57,10 +57,10 @@ func (r *Row) Compile(s Source) (*Price, error) {
 	}
 	switch {
 	case r.Hold < 0 || r.Hold > maxCost:
-		return nil, fmt.Errorf("want a hold of 0 to %d, not %d", maxCost, r.Hold)
+		return nil, fmt.Errorf("want a hold of 0 to %d, not %d: %s", maxCost, r.Hold, CostUnit)
 	case r.Cost == nil: // the price is not fixed
 	case *r.Cost < 0 || *r.Cost > maxCost:
-		return nil, fmt.Errorf("want a cost of 0 to %d, not %d", maxCost, *r.Cost)
+		return nil, fmt.Errorf("want a cost of 0 to %d, not %d: %s", maxCost, *r.Cost, CostUnit)
 	case r.PricesAnswers() || r.Default != 0 || r.PerEvent != 0:
 		return nil, errors.New("cost is a fixed price, so leave out token_prices, cost_fields, cost_per_million, cost_default and cost_per_event")
 	default:
