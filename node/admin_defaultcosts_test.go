@@ -109,7 +109,7 @@ policies = [{ name = "work", by = ["address"], limit = 100000, window = "1m", pr
 			return err
 		}
 		got := fmt.Sprint(s.Warnings)
-		for _, want := range []string{"1 of 1 requests at the route chat paid the price for other tags", `"small-\x1b[2J"`, `write "small*"`} {
+		for _, want := range []string{"1 of 1 requests at the route chat paid the price for other tags", `"small-\x1b[2J"`, `add "small-\x1b[2J" to the tags`} {
 			if !strings.Contains(got, want) {
 				return fmt.Errorf("got the warnings %s, want %s", got, want)
 			}

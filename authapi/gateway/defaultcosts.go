@@ -3,6 +3,7 @@ package gateway
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -78,12 +79,20 @@ func (d *defaultCosts) note(b *billing, miss policy.TagMiss, now time.Time) {
 
 // missText explains a TagMiss and its cure. It quotes the tag, which a client may have chosen.
 func missText(m policy.TagMiss) string {
-	if m.Tag == "" {
-		return fmt.Sprintf("A response without a tag paid %d under %s. Compare the route's tag_field or tag_header with a real response. "+
-			`Sluice reads no tag from the request, and streams of /v1/responses need tag_field = "model|response.model"`, m.Units, m.Policy)
+	untagged := fmt.Sprintf("A response without a tag paid %d under %s. Sluice reads no tag from the request. ", m.Units, m.Policy)
+	longer := fmt.Sprintf("The tag %.80q paid %d under %s, because %.80q matches only a whole tag. ", m.Tag, m.Units, m.Policy, m.Listed)
+	switch {
+	case strings.Contains(m.Tag, "*"): // in a row, it would match other models too
+		return longer + "Check why the upstream sends such a tag"
+	case m.Tag != "":
+		return longer + fmt.Sprintf("If both have the same price, add %.256q to the tags of that row. Otherwise give it its own row", m.Tag)
+	case m.ByModel:
+		return untagged + "Check that the upstream names its model in model, response.model, message.model or modelVersion"
+	case m.HasSheet:
+		return untagged + "The route's tag_field hides the model: remove that setting, unless your rows are for its values"
 	}
-	return fmt.Sprintf("The tag %.80q paid %d under %s, because %.80q matches only a whole tag. If both have the same price, write %.81q in tags. "+
-		"Otherwise give the longer tag its own row", m.Tag, m.Units, m.Policy, m.Listed, m.Listed+"*")
+	return untagged + "Compare the route's tag_field or tag_header with a real response. " +
+		`Streams of /v1/responses and /v1/messages need tag_field = "model|response.model|message.model"`
 }
 
 // DefaultCostCount describes a route's requests of the last ten minutes whose cost was to be read from the response.

@@ -44,12 +44,13 @@ func TestDefaultCosts_LogTagsThatMissTheirRow(t *testing.T) {
 		run  func(*billingFixture)
 		want string
 	}{
-		"a longer tag": {says(`{"model":"tiny-2026","n":1}`), `write \"tiny*\"`},
-		"no tag":       {says(`{"response":{"model":"tiny"},"n":1}`), "tag_field"},
-		"a listed tag": {says(`{"model":"tiny","n":1}`), ""},
-		"a wildcard":   {says(`{"model":"small-x1","n":1}`), ""},
-		"another tag":  {says(`{"model":"big","n":1}`), ""},
-		"an error":     {responds(400, status(400)), ""},
+		"a longer tag":   {says(`{"model":"tiny-2026","n":1}`), `add \"tiny-2026\" to the tags`},
+		"a tag with a *": {says(`{"model":"tiny*","n":1}`), "why the upstream sends"},
+		"no tag":         {says(`{"response":{"model":"tiny"},"n":1}`), `tag_field = \"model|response.model|message.model\"`},
+		"a listed tag":   {says(`{"model":"tiny","n":1}`), ""},
+		"a wildcard":     {says(`{"model":"small-x1","n":1}`), ""},
+		"another tag":    {says(`{"model":"big","n":1}`), ""},
+		"an error":       {responds(400, status(400)), ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

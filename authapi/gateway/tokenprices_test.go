@@ -2,6 +2,8 @@ package gateway_test
 
 import (
 	"fmt"
+	"net/http"
+	"strings"
 	"testing"
 
 	"sluice/authapi"
@@ -26,6 +28,7 @@ func TestTokenPrices_TheModelChoosesOnlyTheirRows(t *testing.T) {
 		"a tag_field":            {"tier", "", says(usage), other, statedCost, "other"},
 		"a missing tag_field":    {"none", "", says(usage), other, statedCost, ""},
 		"a tag_field for both":   {"model", "", says(usage), small, fixedPrice, "small"},
+		"the model is elsewhere": {"message.model", "", says(usage), small, statedCost, "small"},
 		"another format":         {"", "", says(`{"model":"small","n":30}`), defaultCost, statedCost, "small"},
 		"a stop after the model": {"", "", (*billingFixture).stopAfterTag, 0, openingCost, "small"},
 	} {
@@ -51,6 +54,72 @@ func TestTokenPrices_TheModelChoosesOnlyTheirRows(t *testing.T) {
 				}
 				return nil
 			})
+		})
+	}
+}
+
+// sellTokens gives the priced quota token prices, with lower ones for the model "small".
+func (s *billingFixture) sellTokens(tagField string) {
+	s.changeRoute(func(r *authapi.Route) { r.TagField = tagField })
+	s.changePolicies(func(p *authapi.Policy) {
+		if p.Name == "priced_quota" {
+			p.Cost = authapi.CostSource{Tokens: &price.Sheet{Input: 3e6, Output: 15e6}, Default: defaultCost}
+			p.Prices = []price.Row{{Tags: []string{"small"}, Tokens: &price.Sheet{Input: 1e6, Output: 5e6}}}
+		}
+	})
+}
+
+func TestTokenPrices_AStreamPaysAndIsReportedAsItsServingModel(t *testing.T) {
+	t.Parallel()
+	responses := func(first, last string) []string {
+		return []string{
+			`{"type":"response.created","response":{"model":"` + first + `"}}`, `{"type":"response.output_text.delta","delta":"a"}`,
+			`{"type":"response.completed","response":{"model":"` + last + `","usage":{"input_tokens":10,"output_tokens":2}}}`,
+		}
+	}
+	for name, events := range map[string][]string{
+		"a router first": responses("router", "small"),
+		"a router last":  responses("small", "router"),
+		"an estimate": {
+			`{"type":"message_start","message":{"model":"small","usage":{"input_tokens":90,"output_tokens":0}}}`,
+			`{"type":"message_delta","usage":{"input_tokens":10,"output_tokens":2}}`,
+		},
+	} {
+		for _, field := range []string{"", "model", "model|response.model"} {
+			t.Run(name+"/"+field, func(t *testing.T) {
+				t.Parallel()
+				s := newBillingFixture(t)
+				s.sellTokens(field)
+				responds(200, func(w http.ResponseWriter, _ *http.Request) {
+					w.Header().Set("Content-Type", "text/event-stream")
+					fmt.Fprint(w, "data: "+strings.Join(events, "\n\ndata: ")+"\n\n")
+				})(s)
+				const want = 10 + 2*5
+				apitest.WaitFor(t, func() error {
+					paid, reported := s.counted().pricedQuota, s.units("priced_quota&tag=small")
+					if paid != want || reported != want {
+						return fmt.Errorf("it paid %d, and the report has %d for the model; want %d", paid, reported, want)
+					}
+					return nil
+				})
+			})
+		}
+	}
+}
+
+func TestTokenPrices_AreNotToldToSetATagField(t *testing.T) {
+	t.Parallel()
+	for field, want := range map[string]string{"": "names its model", "model": "names its model", "tier": "tag_field hides the model"} {
+		t.Run(field, func(t *testing.T) {
+			t.Parallel()
+			s := newBillingFixture(t)
+			s.sellTokens(field)
+			says(`{"usage":{"input_tokens":10}}`)(s)
+			s.awaitRecords(1)
+			got := s.Server.DefaultCosts()
+			if len(got) != 1 || !strings.Contains(got[0].TagCure, want) || strings.Contains(got[0].TagCure, "tag_field =") {
+				t.Errorf("got %+v, want the advice %q", got, want)
+			}
 		})
 	}
 }

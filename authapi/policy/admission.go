@@ -40,6 +40,8 @@ type Admission struct {
 type TagMiss struct {
 	Policy, Tag, Listed string
 	Units               int64
+	HasSheet            bool // the policy has token prices
+	ByModel             bool // the model would have been the tag
 }
 
 // item is what one policy charges.
@@ -240,11 +242,13 @@ func (a *Admission) settle(e *Ending, freeSlots bool) (unpriced uint64) {
 // labelsUsage reports whether the response's model is the usage row's tag, if the route finds none.
 func (it *item) labelsUsage() bool { return it.byModel && !it.shadow }
 
-// usageTag returns the tag of the usage row.
+// usageTag returns the tag of the usage row. If an enforced policy has chosen another one than the route, the row shows that.
 func (a *Admission) usageTag(e *Ending) string {
 	for i := range a.items {
-		if it := &a.items[i]; it.labelsUsage() {
-			return it.tag(e)
+		it := &a.items[i]
+		tag := it.tag(e)
+		if tag != e.Tag && !it.shadow {
+			return tag
 		}
 	}
 	return e.Tag
@@ -257,7 +261,7 @@ func (a *Admission) noteTag(it *item, e *Ending) {
 	}
 	tag := it.tag(e)
 	if listed, ok := it.prices.Misses(tag); ok {
-		a.miss = TagMiss{Policy: it.name, Tag: tag, Listed: listed, Units: it.paid}
+		a.miss = TagMiss{Policy: it.name, Tag: tag, Listed: listed, Units: it.paid, HasSheet: price.ByModel(it.prices), ByModel: it.byModel}
 	}
 }
 

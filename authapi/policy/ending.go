@@ -141,10 +141,10 @@ func (t *tariff) pays(e *Ending) (int64, basis) {
 
 // tag returns the tag that chooses among the policy's prices, or "".
 func (t *tariff) tag(e *Ending) string {
-	if t.byModel && e.Tag == "" && e.Kind != Answering { // until then, the body is being scanned
-		return price.Model(e.Answer)
+	if t.prices == nil || e.Kind == Answering { // until then, the body is being scanned
+		return e.Tag
 	}
-	return e.Tag
+	return price.ChooseTag(t.prices, e.Answer, e.Tag, t.byModel)
 }
 
 // refunds reports whether the policy's refund list has the status of the upstream, or that of the gateway's own error.

@@ -35,7 +35,7 @@ func (d *Decision) awaitsTag(prices *price.List) bool {
 
 // tagsByModel reports whether the model that the request's answer names can be its tag under these prices.
 func (d *Decision) tagsByModel(prices *price.List) bool {
-	return price.ByModel(prices) && d.Sent != nil && d.Sent.Settings.TagField == ""
+	return price.ByModel(prices) && d.Sent != nil && price.AllowsModel(d.Sent.Tagger)
 }
 
 // readsAnswer reports whether the request's answer will decide its cost under p.

@@ -19,7 +19,7 @@ func TestSheet_AllocatesNoMoreThanTwoFields(t *testing.T) {
 			a := Answer{Status: 200, Header: header, Ended: true, Complete: true, Body: NewBody(header, []*Finder{prices.AllFields}, tagger)}
 			a.Body.Scan(body)
 			a.Body.Close()
-			if cost, _ := prices.For(tagger.Tag(&a) + Model(&a)).Finder.Judge(&a); cost == 0 {
+			if cost, _ := prices.For(ChooseTag(prices, &a, tagger.Tag(&a), true)).Finder.Judge(&a); cost == 0 {
 				t.Error("the response costs nothing")
 			}
 		})

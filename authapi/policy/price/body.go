@@ -46,6 +46,7 @@ func NewBody(h http.Header, finders []*Finder, tagger *Tagger) *Body {
 		b.scanner.readsCounts = b.scanner.readsCounts || m.sheet != nil
 		b.scanner.readsModel = b.scanner.readsModel || m.readsModel
 	}
+	b.scanner.stated = noStatement
 	for kind := range b.scanner.counts {
 		b.scanner.counts[kind].value = -1
 	}

@@ -1,6 +1,9 @@
 package price
 
-import "bytes"
+import (
+	"bytes"
+	"slices"
+)
 
 // progress follows the messages of an answer, to tell whether it has failed and how much it has delivered. A message is an
 // event, or an outermost JSON object.
@@ -26,6 +29,8 @@ type message struct {
 	content                      bool // its data is not empty
 	text                         bool // a string in it is not empty
 	choices, choiceText          bool // it has OpenAI's member "choices", and output in a choice
+	reply                        bool // a choice has a whole message, so it is not a chunk
+	inResponse                   bool // it has a count or a name within the member "response"
 	cost                         bool // it has one of the fields
 	realCost                     bool // one of them is above 0, so it is not a placeholder
 	last                         bool // it has the reason for a choice's end
@@ -34,6 +39,20 @@ type message struct {
 
 	raised []*number // the fields whose greatest value it has
 }
+
+// raise gives a field a number of the message, if that is greater.
+func (m *message) raise(field *number, n float64) {
+	if n > field.value {
+		field.value = n
+		if !slices.Contains(m.raised, field) {
+			m.raised = append(m.raised, field)
+		}
+	}
+}
+
+// mayBeDictated reports whether a count or a name may come from JSON that the model has written, so that it must replace nothing. Some
+// servers put such JSON into "response", where OpenAI's Responses have their own fields.
+func (m *message) mayBeDictated() bool { return m.inResponse && !m.opening && !m.closing }
 
 // setType takes the name of an event, or a message's member "type". The names are those of OpenAI's and Anthropic's streams.
 func (m *message) setType(name []byte) {

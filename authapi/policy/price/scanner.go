@@ -30,6 +30,7 @@ const (
 	// These are in the chunks of OpenAI's chat and completions.
 	choicesPath  = string(separator) + "choices"
 	deltaPath    = choicesPath + string(separator) + "delta"
+	replyPath    = choicesPath + string(separator) + "message"
 	rolePath     = deltaPath + string(separator) + "role"
 	finishPath   = choicesPath + string(separator) + "finish_reason"
 	textPath     = choicesPath + string(separator) + "text"
@@ -53,14 +54,16 @@ type scanner struct {
 	begun     bool // the JSON, or the data of an event, has more than white space
 	documents int  // the outermost objects and arrays that have ended
 	tagPaths  []string
-	tag       string // with its JSON escapes
+	tag       name
 	progress  progress
 	first     *firstEvent // nil unless the request asks to subscribe
 
 	// What a Sheet needs.
 	readsCounts, readsModel bool
 	counts                  counts
-	model                   string // with its JSON escapes
+	stated                  statement // by the current message
+	inputIsCounted          bool      // it is not an estimate any more
+	model                   name
 
 	// The current line of an event stream.
 	line    []byte // its beginning
@@ -75,7 +78,7 @@ type valueState struct {
 	depth int
 	open  [maxDepth]struct {
 		object bool
-		path   int // the length of the container's own path
+		path   uint16 // the length of the container's own path; see extend
 	}
 	path, number, text []byte
 	name               bool // the next or current string is a name
@@ -99,7 +102,27 @@ func (s *scanner) close() {
 	if bytes.HasSuffix(s.line, []byte(doneData)) {
 		s.endLine()
 	}
+	s.endMessage(s.value.depth == 0)
+}
+
+// endMessage takes the counts and the names of the current message. whole is false if its JSON has broken off.
+func (s *scanner) endMessage(whole bool) {
+	m := s.progress.current
 	s.progress.next()
+	s.tag.endMessage(&m)
+	s.model.endMessage(&m)
+	if s.stated == noStatement {
+		return
+	}
+	if whole && !s.inputIsCounted {
+		s.inputIsCounted = s.stated.countsOutput()
+		corrects := s.inputIsCounted || m.closing
+		if corrects && !m.mayBeDictated() {
+			s.counts.correct(&s.stated)
+		}
+	}
+	s.counts.raise(&s.stated, s.progress.outputs)
+	s.stated = noStatement
 }
 
 // event takes a byte of an event stream (HTML standard, section 9.2.6).
@@ -130,8 +153,8 @@ func (s *scanner) endLine() {
 	value = bytes.TrimSpace(value)
 	switch {
 	case len(s.line) == 0: // the event has ended; it need not have been JSON
+		s.endMessage(s.value.depth == 0)
 		s.value = valueState{path: s.value.path[:0], number: s.value.number[:0], text: s.value.text[:0]}
-		s.progress.next()
 		s.first.end()
 	case string(field) == "event":
 		s.progress.current.setType(value)
@@ -184,7 +207,7 @@ func (s *scanner) json(c byte) {
 	case '{', '[':
 		if v.depth < maxDepth {
 			v.open[v.depth].object = c == '{'
-			v.open[v.depth].path = len(v.path)
+			v.open[v.depth].path = uint16(len(v.path))
 		}
 		if v.depth == 0 && c == '[' {
 			s.array = true
@@ -203,7 +226,7 @@ func (s *scanner) json(c byte) {
 		if c == '}' && len(v.path) == 0 && !s.events { // without events, each outermost object is a message
 			s.progress.current.data = true
 			s.progress.current.content = true
-			s.progress.next()
+			s.endMessage(true)
 		}
 	}
 }
@@ -238,36 +261,40 @@ func (v *valueState) nextElement() {
 
 // endNumber takes the number that has just ended.
 func (s *scanner) endNumber() {
-	v := &s.value
+	v, m := &s.value, &s.progress.current
 	if field := s.found[string(v.path)]; field != nil {
-		s.raise(field)
+		m.raise(field, s.readCost())
 	}
 	if s.readsCounts {
 		if kind, ok := countPaths[string(v.path)]; ok {
-			s.raise(&s.counts[kind])
+			s.stated[kind] = max(s.stated[kind], s.readCost())
+			m.inResponse = m.inResponse || v.inResponse()
 		}
 	}
 	if v.atErrorKind() {
-		s.progress.current.setErrorKind(v.number)
+		m.setErrorKind(v.number)
 	}
 	v.number = v.number[:0]
 }
 
-// raise gives a field the number that has just ended, if that is greater.
-func (s *scanner) raise(field *number) {
+// readCost returns the number that has just ended at a priced path, or -1 if it is not valid.
+func (s *scanner) readCost() float64 {
 	v, m := &s.value, &s.progress.current
 	if v.depth > maxDepth || len(v.number) > maxNumber {
-		return
+		return -1
 	}
 	m.cost = true
 	n, ok := parseValue(string(v.number))
-	m.realCost = m.realCost || n > 0
-	if ok && n > field.value {
-		field.value = n
-		if !slices.Contains(m.raised, field) {
-			m.raised = append(m.raised, field)
-		}
+	if !ok {
+		return -1
 	}
+	m.realCost = m.realCost || n > 0
+	return n
+}
+
+// inResponse reports whether the current value is within the member "response".
+func (v *valueState) inResponse() bool {
+	return bytes.HasPrefix(v.path, []byte(responsePath+string(separator)))
 }
 
 // atErrorKind reports whether the current value says what has gone wrong, if its message is an error.
@@ -301,6 +328,8 @@ func (s *scanner) endString() {
 		m.setType(v.text)
 	case choicesPath:
 		m.choices = true
+	case replyPath:
+		m.reply = true
 	case candidatesPath, deltaPath:
 		s.chunks = true
 	case finishPath:
@@ -313,11 +342,11 @@ func (s *scanner) endString() {
 		m.text = true
 		m.choiceText = m.choiceText || v.atChoiceOutput()
 	}
-	if s.tag == "" && v.atOneOf(s.tagPaths) {
-		s.tag = string(v.text)
+	if s.tag.isOpen() && v.atOneOf(s.tagPaths) {
+		s.tag.take(v, m)
 	}
-	if s.readsModel && s.model == "" && v.atOneOf(modelPaths) {
-		s.model = string(v.text)
+	if s.readsModel && s.model.isOpen() && v.atOneOf(modelPaths) {
+		s.model.take(v, m)
 	}
 	v.text = v.text[:0]
 }

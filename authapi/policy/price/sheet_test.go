@@ -161,7 +161,7 @@ func (s sale) pays(t *testing.T, f modelFormat) int64 {
 	fill := strings.NewReplacer("MODEL", s.model, "USAGE", f.usage(s.use, s.withTotal), "OPENING", f.usage(opening, s.withTotal))
 	a := read(kind, fill.Replace(body), nil, prices.AllFields)
 	a.Complete, a.MustState = !s.broken, true
-	m := prices.For(Model(a)).Finder
+	m := prices.For(ChooseTag(prices, a, "", true)).Finder
 	cost, outcome := m.Judge(a)
 	switch {
 	case s.broken && outcome == Counted:

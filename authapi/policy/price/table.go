@@ -108,7 +108,7 @@ type List struct {
 	AllFields *Finder
 }
 
-// ByModel reports whether the policy has a [Sheet]. At a route without a field for the tag, [Model] then chooses among its prices.
+// ByModel reports whether the policy has a [Sheet]. The model then chooses among its prices; see [AllowsModel].
 func ByModel(l *List) bool { return l.AllFields.readsModel }
 
 // For returns the price for a tag.
