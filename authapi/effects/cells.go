@@ -184,7 +184,7 @@ func (c *comparison) decide(v *version, s *sampled, who *caller, known map[quote
 			}
 			id := quoted{l.Stored, l.Cost}
 			if known[id] == nil {
-				known[id] = c.quote(d, s, l.Stored)
+				known[id] = c.quote(d, s, &l)
 			}
 			if out.quotes == nil {
 				out.quotes = map[string][]quote{}

@@ -159,7 +159,7 @@ func TestCompare_MistakesShow(t *testing.T) {
 		"a limit by key skips sessions": {
 			before: app + child("/export", ""), after: app + child("/export", "") + limit("'key'", 3, "1m", "routes = ['r']"),
 			want: []string{
-				`closes /export, all methods: keys now get 3 a minute for each key under "p"`,
+				`closes /export, all methods: keys now get 3 requests a minute for each key under "p"`,
 				`still /export, all methods: signed-in users are NOT counted by "p", and get 100 a minute`,
 			},
 		},
@@ -196,7 +196,7 @@ func TestCompare_MistakesShow(t *testing.T) {
 		},
 		"a daily cap makes a prepaid path free": {
 			before: paid, after: paid + route("img", "/api/img", upstream+anybody) + limit("'owner'", 1000, "day", "routes = ['img']"),
-			want: []string{`opens /api/img, all methods: customers' keys and ordinary accounts now pay NOTHING (was: 1 from "credits"), and get 1,000 a day for each owner` +
+			want: []string{`opens /api/img, all methods: customers' keys and ordinary accounts now pay NOTHING (was: 1 from "credits"), and get 1,000 requests a day for each owner` +
 				`…the route is now "img" (was: "api")`},
 		},
 		"a parent's balance closes a health check": {
@@ -263,16 +263,16 @@ func TestCompare_LimitsThatAreNeverReached(t *testing.T) {
 	}
 	key, address := limit("'key'", 1000, "1m", ""), limit("'address'", 1000, "1m", "routes = ['r']")
 	run(t, map[string]change{
-		"by key":             with(app, key, "keys now get 1,000 a minute…NEVER reach that: the basic limit of 100 a minute…basic_limit = false", ""),
+		"by key":             with(app, key, "keys now get 1,000 requests a minute…NEVER reach that: the basic limit of 100 a minute…basic_limit = false", ""),
 		"without routes":     with("", key, "checks without a route: keys…NEVER", ""),
 		"a large burst":      with(app, bucket(2, 150), "bursts of 150…NEVER", ""),
 		"a small burst":      with(app, bucket(2, 50), "", never),
 		"a slow bucket":      with(app, bucket(1, 150), "", never),
 		"a plan reaches it":  with(pro+app, key, "keys without the plan \"pro\"…NEVER", "2,000 a minute refuses"),
-		"a plan's own limit": with(pro+app, key+"plan_limits.pro = 3000", "3,000 a minute…NEVER…2,000 a minute", ""),
+		"a plan's own limit": with(pro+app, key+"plan_limits.pro = 3000", "3,000 requests a minute…NEVER…2,000 a minute", ""),
 		"shadow":             with(app, key+"shadow = true", "is a shadow policy", never),
 		"daily":              with(app, limit("'key'", 1000, "day", ""), "", never),
-		"by user":            with(app, limit("'user'", 1000, "5m", ""), "signed-in users…1,000 in 5m…NEVER", ""),
+		"by user":            with(app, limit("'user'", 1000, "5m", ""), "signed-in users…1,000 requests in 5m…NEVER", ""),
 		"by organization":    with(app, limit("'organization'", 1000, "1m", ""), "", never),
 		"anonymous layer":    with("", limit("'address'", 1000, "1m", "layers = ['anonymous']"), "visitors…NEVER…10 a minute", ""),
 		"by address":         with(site, address, "visitors…NEVER…10 a minute refuses first…anonymous_limit", ""),
@@ -351,7 +351,7 @@ func TestCompare_CallersThatDoNotPay(t *testing.T) {
 		},
 		"a plan without a quota of its own": {
 			before: plans + tiers, after: "plans.team.limit = 100\n" + plans + tiers,
-			want: []string{`still…the new plan "team") get 1,000 a month for each owner under "p", as without a plan (see its plan_limits)`},
+			want: []string{`still…the new plan "team") get 1,000 requests a month for each owner under "p", as without a plan (see its plan_limits)`},
 		},
 		"a listed plan":  {before: plans + tiers, after: "plans.team.limit = 100\n" + plans + tiers + "plan_limits.team = 5", absent: "still"},
 		"a renamed plan": {before: plans + tiers, after: "plans.top = { limit = 100, original_name = 'pro' }\n" + strings.Replace(tiers, ".pro", ".top", 1)},
@@ -406,6 +406,33 @@ func TestCompare_StreamsThatStateTheirInputElsewhere(t *testing.T) {
 		"no format": {
 			before: app + child("/mcp", post), after: app + child("/mcp", post) + tokens + "cost_fields = ['result._meta.cost']",
 			want: []string{"1,000 for a response with 1,000 in result._meta.cost; the default of 4,000 for a response that states no cost"},
+		},
+	})
+}
+
+func TestCompare_SaysWhatIsCountedAndMatched(t *testing.T) {
+	routes := app + child("/v1", post)
+	const sheet = "token_prices = { input = 3000000, output = 15000000 }\n"
+	daily := func(rules, more string) string {
+		return app + child("/v1", rules) + limit("'owner'", 5000000, "day", "routes = ['r']\n"+more)
+	}
+	const heavy = "rules = [{ methods = ['POST'], cost = 5 }]"
+	row := func(tag string) string {
+		return "prices = [{ tags = ['" + tag + "'], token_prices = { input = 1, output = 1 } }]"
+	}
+	run(t, map[string]change{
+		"a limit without prices": {before: routes, after: daily(post, ""), want: []string{"get 5,000,000 requests a day for each owner"}},
+		"a route's cost":         {before: app + child("/v1", heavy), after: daily(heavy, ""), want: []string{"get 5,000,000 a day"}, absent: "requests a day"},
+		"token prices":           {before: routes, after: daily(post, sheet), want: []string{"get 5,000,000 a day"}, absent: "requests a day"},
+		"a whole tag":            {before: routes, after: routes + tokens + sheet + row("small"), want: []string{`"small"…must match exactly, without a date`}},
+		"a prefix":               {before: routes, after: routes + tokens + sheet + row("small*"), want: []string{`"small*"`}, absent: "exactly"},
+		"the model as tag_field": {
+			before: routes, after: app + child("/v1", post+"tag_field = 'model'") + tokens + sheet + row("small"),
+			want: []string{`"small": 1 for 1,000 input and 1,000 output tokens;`}, absent: "would bill",
+		},
+		"another field for some formats": {
+			before: routes, after: app + child("/v1", post+"tag_field = 'model|tier'") + tokens + sheet + row("small"),
+			want: []string{`"small"…18,000 for those tokens in streamed`}, absent: "would bill",
 		},
 	})
 }

@@ -44,7 +44,7 @@ func orFixed(quotes, other []quote, cost int64) []quote {
 		return quotes
 	}
 	for _, q := range other {
-		quotes = append(quotes, quote{q.response, cost, requestlog.BasisFixed})
+		quotes = append(quotes, quote{response: q.response, units: cost, basis: requestlog.BasisFixed})
 	}
 	return quotes
 }
@@ -72,9 +72,14 @@ func quotesText(before, after []quote) string {
 		return tagText(before[i*n:(i+1)*n], after[i*n:(i+1)*n])
 	}
 	var texts, unchanged []string
+	var caveat string
 	tagsByText, untagged := map[string][]string{}, textOf(0)
 	for i := 1; i < len(tags); i++ {
-		switch text := textOf(i); text {
+		text := textOf(i)
+		if text != untagged && text != "" && !strings.HasSuffix(tags[i], "*") {
+			caveat = " (a tag without * must match exactly, without a date after it)"
+		}
+		switch text {
 		case untagged:
 		case "":
 			unchanged = append(unchanged, strconv.Quote(tags[i]))
@@ -93,7 +98,7 @@ func quotesText(before, after []quote) string {
 	case untagged != "":
 		texts = append(texts, untagged)
 	}
-	return strings.Join(texts, " | ")
+	return strings.Join(texts, " | ") + caveat
 }
 
 // tagText is quotesText for the responses with one tag.
@@ -126,7 +131,7 @@ func tagText(before, after []quote) string {
 func formatsCure(quotes []quote) string {
 	var amounts []int64
 	for _, q := range quotes {
-		if q.usage == statesTokens {
+		if q.usage == statesTokens && !q.hasSheet {
 			amounts = addNew(amounts, q.units)
 		}
 	}

@@ -9,6 +9,8 @@ import (
 
 	"sluice/authapi/edge"
 	"sluice/authapi/gateway"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/requestlog"
 )
@@ -47,6 +49,8 @@ type quote struct {
 	response
 	units int64
 	basis string
+	// hasSheet means that the price for the response's tag has token_prices.
+	hasSheet bool
 }
 
 func (q *quote) stated() bool { return q.basis == requestlog.BasisStated }
@@ -161,10 +165,10 @@ func (c *comparison) responses(s *sampled, stored string) (list []response) {
 }
 
 // quote prices the responses to an admitted request.
-func (c *comparison) quote(d *edge.Sampled, s *sampled, stored string) (quotes []quote) {
-	for _, r := range c.responses(s, stored) {
-		cost := gateway.Quote(d, stored, r.path(s.area), func(asked bool) (http.Header, string) { return r.write(d.Route, asked) })
-		quotes = append(quotes, quote{r, cost.Units, cost.Basis})
+func (c *comparison) quote(d *edge.Sampled, s *sampled, l *policy.Spending) (quotes []quote) {
+	for _, r := range c.responses(s, l.Stored) {
+		cost := gateway.Quote(d, l.Stored, r.path(s.area), func(asked bool) (http.Header, string) { return r.write(d.Route, asked) })
+		quotes = append(quotes, quote{r, cost.Units, cost.Basis, price.HasSheet(l.Prices.For(r.tag).Finder)})
 	}
 	return quotes
 }

@@ -93,6 +93,10 @@ const sharedByRoutes = " (shared by all routes without an anonymous_limit)"
 // limitText returns a text such as "100 a minute for each key".
 func limitText(s *policy.Spending) string {
 	text := ruleText(s.Rule)
+	if !s.Basic && s.Prices == nil && s.Cost == 1 && s.Rule.Algorithm != limiter.Balance { // a seller may have meant money
+		amount, window, _ := strings.Cut(text, " ")
+		text = amount + map[bool]string{true: " request ", false: " requests "}[s.Rule.Limit == 1] + window
+	}
 	switch {
 	case s.Stored == "anonymous" && !s.OfRoute:
 		return text + " for each address" + sharedByRoutes

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"sluice/authapi/policy/price"
 	"sluice/authapi/requestlog"
 	"sluice/limiter"
 )
@@ -53,6 +54,7 @@ type Spending struct {
 	Rule           limiter.Rule
 	By             []Dimension // the caller must not change it
 	Cost           int64       // if ReadsResponse is true, it is only the advance
+	Prices         *price.List // at the request's route; nil if the policy has none
 	// Basic means that it is the limit of a layer or a plan. OfRoute means that it is a route's anonymous_limit.
 	Basic, OfRoute bool
 	Sold           bool // it is a balance, or a quota for each customer
@@ -70,7 +72,7 @@ func AppendSpending(list []Spending, d *Decision) []Spending {
 		}
 		s := Spending{
 			Policy: p.Name, Stored: p.Stored, Rule: p.Rule, By: p.by, Cost: d.charges[i].Cost, Basic: p.by == nil,
-			ReadsResponse: d.readsAnswer(p), Unpayable: d.payer.lacksBalance(p),
+			Prices: d.pricesOf(p), ReadsResponse: d.readsAnswer(p), Unpayable: d.payer.lacksBalance(p),
 		}
 		switch {
 		case !s.Basic:
