@@ -105,7 +105,7 @@ var refusals = map[string]struct {
 	state.CodeNotFound:      {http.StatusNotFound, detailNotFound},
 	state.CodeForbidden:     {http.StatusForbidden, "this credential may not do that"},
 	state.CodeConflict:      {http.StatusConflict, "another change came first"},
-	state.CodeUsernameTaken: {http.StatusConflict, "this user name is taken"},
+	state.CodeUsernameTaken: {http.StatusConflict, "this user name is taken: another account has it, or a deleted one had it"},
 	state.CodeEmailTaken:    {http.StatusConflict, "this e-mail address is taken"},
 	state.CodeSessionEnded:  {http.StatusUnauthorized, "the session has ended"},
 	state.CodeLastOwner: {http.StatusConflict,

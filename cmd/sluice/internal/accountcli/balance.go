@@ -286,7 +286,7 @@ func writeBalanceEntry(w io.Writer, e *prepaid.Entry) error {
 		line += fmt.Sprintf(", reference %q", *e.Reference)
 	}
 	if e.Used != nil {
-		line += fmt.Sprintf(", %d used", *e.Used)
+		line += fmt.Sprintf(", %d spent or withdrawn", *e.Used)
 	}
 	_, err := fmt.Fprintln(w, line+takenFromLines(e.TakenFrom))
 	return err

@@ -23,7 +23,7 @@ func TestBalanceEntries(t *testing.T) {
 		{Args: []string{"balance", "entries", "bal_1", "--limit", "2"}, Call: "GET /v1/balances/bal_1/entries?limit=2 ",
 			Answer: `{"data":[{"kind":"expired","amount":5,"used":45,"created_at":"today"},
 				{"kind":"withdrawn","amount":9,"taken_from":[{"grant_id":"grt_1","reference":"pay_1","amount":9}],"created_at":"yesterday"}]}`,
-			Stdout: "today expired 5, 45 used\nyesterday withdrawn 9\n  9 taken from grt_1, reference \"pay_1\"\n"},
+			Stdout: "today expired 5, 45 spent or withdrawn\nyesterday withdrawn 9\n  9 taken from grt_1, reference \"pay_1\"\n"},
 		{Args: []string{"balance", "entries", "credits"}, Code: cli.ExitUsage, Stderr: "begins with bal_"},
 	})
 }

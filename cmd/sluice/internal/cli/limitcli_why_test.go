@@ -25,6 +25,7 @@ func TestWhy_BeginsWithTheBalanceThatRefused(t *testing.T) {
 		Limits: []explain.Limit{
 			{Policy: "month", Limit: 50, Used: 49, Remaining: 1, Cost: 7, NextPass: new(now.AddDate(0, 1, 0))},
 			{Policy: "api_key", Limit: 100, Remaining: 100, Cost: 1, NextPass: &now},
+			{Policy: "tokens", Limit: 200_000_000, Used: 1_959_555.5, Remaining: 198_040_444, Cost: 1, NextPass: &now},
 		},
 		Balances: []explain.Balance{
 			{Policy: "credits", ID: "bal_1", Remaining: 59000, Cost: 60000, Refusing: "insufficient_balance"},
@@ -37,6 +38,7 @@ func TestWhy_BeginsWithTheBalanceThatRefused(t *testing.T) {
 policy credits: a balance with 59000 left; it does not cover a cost of 60000
 policy month: 49 of 50 used, 1 left; it has room for a cost of 7 at 2030-02-02 03:04:05
 policy api_key: 0 of 100 used, 100 left; it has room
+policy tokens: 1959555.5 of 200000000 used, 198040444 left; it has room
 policy pictures: no balance exists; requests that spend it are refused
 `
 	stdout, stderr, code := clitest.Run(t, nil, "why", "key_1", "--admin", address)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -65,7 +66,8 @@ func writeWhy(w io.Writer, a explain.Answer) error {
 	}
 	writeBalances(w, &a, true)
 	for _, l := range a.Limits {
-		fmt.Fprintf(w, "policy %s: %v of %d used, %d left; %s\n", policyName(l.Policy, l.Route), l.Used, l.Limit, l.Remaining, outlook(&a, &l))
+		used := adminapi.Units(math.Round(l.Used * 1000))
+		fmt.Fprintf(w, "policy %s: %v of %d used, %d left; %s\n", policyName(l.Policy, l.Route), used, l.Limit, l.Remaining, outlook(&a, &l))
 		writeDebt(w, a.Subject, &l)
 	}
 	for _, s := range a.Slots {
