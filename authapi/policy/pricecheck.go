@@ -287,10 +287,31 @@ func (p *Policy) rowNote(i int, table *price.Table, routes []route.Route) string
 	case len(row.Tags) == 0 && setsNothing:
 		return "has no price, so its requests pay the policy's price, or else the route's cost: add token_prices, cost or cost_per_million"
 	case len(row.Tags) == 0: // the other warnings are about tags
+		return p.lateFixedPriceNote(i, table, routes)
 	case len(routes) > 0 && !slices.ContainsFunc(routes, mayHaveTag):
 		return "has tags, but the gateway reads no tag at its routes: set tag_field or tag_header there"
 	case row.Hold > 0:
 		return "has a hold without effect, because the tag is not known at admission: set hold in the policy, or in a row without tags"
+	}
+	return ""
+}
+
+// lateFixedPriceNote returns a warning if the i-th price is fixed for some routes, and an earlier row for all routes makes requests there
+// wait for their tag. Otherwise it returns "". routes are the policy's.
+func (p *Policy) lateFixedPriceNote(i int, table *price.Table, routes []route.Route) string {
+	row := &p.Prices[i]
+	// If the fixed price covers all routes, it is the price for other tags, and must come last.
+	first := slices.IndexFunc(p.Prices[:i], func(earlier price.Row) bool { return len(earlier.Routes) == 0 && !p.hides(row, &earlier) })
+	if row.Cost == nil || first < 0 {
+		return ""
+	}
+	for _, r := range routes {
+		name := RouteName(&r)
+		forAllRoutes := func(tagged *price.Price) bool { return len(tagged.Routes) == 0 }
+		if slices.Contains(row.Routes, name) && GetsTags(&r, table) && slices.ContainsFunc(table.At(name).Tagged, forAllRoutes) {
+			return fmt.Sprintf("comes after prices[%d], which has tags and no routes, so a request at the route %s can reserve or pay another amount "+
+				"than its fixed price: put it first, or give prices[%[1]d] the routes that it is for", first, name)
+		}
 	}
 	return ""
 }

@@ -102,7 +102,7 @@ func (c *Config) debtFindings(i int, p *policy.Policy, list []route.Route) []Fin
 	return nil
 }
 
-// paidTimeoutFindings names the routes at which the default timeout cuts off a response that the customer still pays for.
+// paidTimeoutFindings names the routes at which the default timeout cuts off a response that the customer or the seller still pays for.
 func (c *Config) paidTimeoutFindings() (found []Finding) {
 	limits, err := c.apiLimits()
 	if err != nil {
@@ -113,12 +113,16 @@ func (c *Config) paidTimeoutFindings() (found []Finding) {
 		p := &limits.Policies[i]
 		for _, priced := range advice.PricedRoutes(p, list) {
 			r, key := &c.Routes[priced.Route], routes.Key(priced.Route)
-			if priced.TimeoutCost > 0 && c.origins.Omitted(key+".timeout") {
-				found = append(found, finding.New(key+".timeout",
-					fmt.Sprintf("%s (%s): timeout is not set, so a request without a response gets a 504 after %s, and still pays %d under %s",
-						key, cmp.Or(r.Name, r.Path), r.Timeout, priced.TimeoutCost, p.Name),
-					`set the route's timeout to the time of your slowest response, such as "10m", or add "5xx" to the policy's refund`))
+			if !c.origins.Omitted(key + ".timeout") {
+				continue
 			}
+			loss := fmt.Sprintf("and still pays %d under %s", priced.TimeoutCost, p.Name)
+			if priced.TimeoutCost == 0 {
+				loss = fmt.Sprintf("and %s refunds it, so you pay for the upstream's work", p.Name)
+			}
+			found = append(found, finding.New(key+".timeout",
+				fmt.Sprintf("%s (%s): timeout is not set, so a request without a response gets a 504 after %s, %s", key, cmp.Or(r.Name, r.Path), r.Timeout, loss),
+				`set the route's timeout to the time of your slowest response, such as "10m"`))
 		}
 	}
 	return found

@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"slices"
 
+	"sluice/authapi/policy/advice"
 	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
 	"sluice/node/config/routes"
+	"sluice/node/internal/finding"
 )
 
 // This file has token_prices. No earlier file has that setting, so the edition's rules for prices apply to it in every file.
@@ -62,6 +64,40 @@ func (v *validator) unwrittenTokenPrices() {
 			v.fail(f.Setting, "%s", f)
 		}
 	}
+}
+
+// freeCallFindings names each route at which calls that the provider does not charge for pay the default cost.
+func (c *Config) freeCallFindings() (found []Finding) {
+	if !slices.ContainsFunc(c.Limits.Policies, func(p PolicyConfig) bool { return p.hasSheet() }) {
+		return nil
+	}
+	limits, err := c.apiLimits()
+	if err != nil {
+		return nil
+	}
+	list := routes.API(c.Routes)
+	matcher, err := route.NewMatcher(list)
+	if err != nil {
+		return nil
+	}
+	named := map[int]bool{} // the cure is the same under all policies
+	for i := range limits.Policies {
+		for _, wide := range advice.WideRoutes(&limits.Policies[i], list, matcher.Routes()) {
+			if named[wide.Route] {
+				continue
+			}
+			named[wide.Route] = true
+			key, name := routes.Key(wide.Route), cmp.Or(c.Routes[wide.Route].Name, c.Routes[wide.Route].Path)
+			cure := fmt.Sprintf(`Give each free path its own route, with parent = %q, exact = true and rules = [{ methods = ["POST"], cost = 0 }]`, name)
+			if wide.MayBeExact {
+				cure += ". If you sell only the route's own path, set exact = true in " + name + " instead"
+			}
+			found = append(found, finding.New(key, fmt.Sprintf("%s (%s): below this route, every POST whose response states no tokens pays the "+
+				"cost_default of %d under %s. That includes calls that providers do not charge for, such as counting tokens, moderations and files.",
+				key, name, wide.Default, limits.Policies[i].Name), cure))
+		}
+	}
+	return found
 }
 
 // includeUsageForTokens gives the edition's default of include_usage to the routes that token_prices sells, and to no others.

@@ -129,3 +129,73 @@ func TestTokenPrices_AskForTheUsageWithoutTheEdition(t *testing.T) {
 		})
 	}
 }
+
+func TestTokenPrices_WarnOfFreeCallsBelowARoute(t *testing.T) {
+	t.Parallel()
+	const (
+		warning, exact = "every POST whose response states no tokens pays the cost_default of 20000 under credits", "set exact = true in v1"
+		child          = "[[routes]]\nname = 'count'\npath = '/v1/count'\nparent = 'v1'\n"
+		free           = "rules = [{ methods = ['POST'], cost = 0 }]"
+		app            = "[[routes]]\nname = 'app'\npath = '/'\nrules = [{ methods = ['*'] }]\n"
+	)
+	for name, tt := range map[string]struct {
+		edits        []string
+		more         string
+		warns, exact bool
+	}{
+		"a prefix":                       {nil, "", true, true},
+		"two policies":                   {nil, strings.Replace(tokenPolicy, "credits", "more", 1), true, true},
+		"an exact route":                 {[]string{`path = "/v1"`, "path = '/v1'\nexact = true"}, "", false, false},
+		"only fields":                    {[]string{sheet, "cost_fields = ['a']", smallRow, ""}, "", false, false},
+		"a free child":                   {nil, child + "exact = true\n" + free, false, false},
+		"a child with a price of 0":      {[]string{"prices = [", "prices = [{ routes = ['count'], cost = 0 }, "}, child + "exact = true", false, false},
+		"a paid child":                   {nil, child + "exact = true", true, false},
+		"a free prefix":                  {nil, child + free, true, false},
+		"a free GET":                     {nil, child + "exact = true\n" + strings.Replace(free, "POST", "GET", 1), true, false},
+		"a free path elsewhere":          {nil, "[[routes]]\npath = '/ping'\nexact = true\nupstream = 'http://127.0.0.1:1'\n" + free, true, true},
+		"a broader route":                {nil, app + "upstream = 'http://127.0.0.1:1'", true, false},
+		"a broader route at one host":    {nil, app + "upstream = 'http://127.0.0.1:1'\nhost = '*.example.com'\nbypasses = ['v1']", true, false},
+		"a broader route to another app": {nil, app + "upstream = 'http://127.0.0.1:3'", true, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			text := strings.NewReplacer(tt.edits...).Replace(tokenPolicy+tokenRoutes) + tt.more
+			live := mustOverlay(t, Default(), text)
+			found := live.Config.freeCallFindings()
+			got := strings.Join(finding.Texts(found), "\n")
+			if strings.Contains(got, warning) != tt.warns || strings.Contains(got, exact) != tt.exact || len(found) > 1 {
+				t.Errorf("got %q; want a warning: %v, with the advice of an exact route: %v", got, tt.warns, tt.exact)
+			}
+			if len(found) > 0 && found[0].Refused {
+				t.Error("the edition would refuse it")
+			}
+		})
+	}
+}
+
+func TestTokenPrices_WarnOfAFixedPriceAfterAModel(t *testing.T) {
+	t.Parallel()
+	const (
+		model, fixed = "{ tags = ['small-*'], cost_default = 9 }", "{ routes = ['other'], cost = 5000 }"
+		both         = "['v1', 'other']"
+	)
+	for name, tt := range map[string]struct {
+		routes, rows string
+		warns        bool
+	}{
+		"last":                  {both, model + "," + fixed, true},
+		"first":                 {both, fixed + "," + model, false},
+		"the model has routes":  {both, "{ routes = ['v1'], tags = ['small-*'], cost_default = 9 }," + fixed, false},
+		"for all other tags":    {both, model + ", { cost = 5000 }", false},
+		"at the only route":     {"['other']", model + "," + fixed, false},
+		"a child's comes first": {both, model + ", { routes = ['child'], cost = 5000 }", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			edits := strings.NewReplacer(`["v1"]`, tt.routes, smallRow, "prices = ["+tt.rows+"]")
+			live := mustOverlay(t, Default(), edits.Replace(tokenPolicy)+tokenRoutes+"[[routes]]\nname = 'child'\npath = '/v1/child'\nparent = 'v1'")
+			got := fmt.Sprint(finding.Texts(live.Config.priceFindings()))
+			if strings.Contains(got, "prices[1] comes after prices[0], which has tags and no routes") != tt.warns {
+				t.Errorf("got %s; want a warning: %v", got, tt.warns)
+			}
+		})
+	}
+}

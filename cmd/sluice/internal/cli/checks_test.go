@@ -145,6 +145,10 @@ var checkSamples = map[string]checkSample{
 	"a request pays a price that nobody wrote": {
 		says: "a tag without a row in prices", live: sampleRoute + samplePolicy + "by = ['key']\nprices = [{ tags = ['large'], cost = 2 }]",
 	},
+	"a free call pays the default cost": {
+		says: "states no tokens", live: "[[routes]]\nname = 'v1'\npath = '/v1'\nupstream = 'http://127.0.0.1:1'\nrules = [{ methods = ['POST'] }]\n" +
+			sampleQuota + "routes = ['v1']\ntoken_prices = { input = 1, output = 1 }",
+	},
 	"a notice never comes": {says: "writes no event", live: sampleQuota + "shadow = true\nnotify_at = [100]"},
 	"OpenAI's clients cannot read a refusal": {
 		says: "errors is not set", live: strings.Replace(sampleRoute, "/app", "/v1", 1) + sampleQuota + "routes = ['app']\ncost_fields = ['usage.total_tokens']",

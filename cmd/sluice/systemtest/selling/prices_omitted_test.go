@@ -26,9 +26,9 @@ import (
 // or else by its first route.
 var silentOmissions = []struct{ field, examples, reason string }{
 	{"policies.prices", "render convert translate transcribe", "the policy then counts requests, as a policy without prices should"},
-	{"policies.prices", "two-models openai-anthropic gemini", "all requests then pay the policy's price, which is written"},
+	{"policies.prices", "openai-anthropic gemini", "all requests then pay the policy's price, which is written"},
 	{
-		"policies.refund", "render translate summarize two-models gemini",
+		"policies.refund", "render translate summarize two-models openai-anthropic gemini",
 		"an error then pays the fixed price or the route's cost: only the seller knows whether it has caused work",
 	},
 	{"policies.prices.token_prices", "two-models openai-anthropic gemini", "a row takes what it leaves out from the policy"},
@@ -36,7 +36,6 @@ var silentOmissions = []struct{ field, examples, reason string }{
 	{"policies.routes", "render convert translate transcribe", "all routes then pay the written price"},
 	{"routes.parent", "convert", "the route then has no upstream, so the gateway responds with 404, and serves nothing"},
 	{"routes.rules", "convert", "the route then has its parent's rules, so test keys pay too"},
-	{"routes.exact", "two-models gemini", "the paths below the route are then sold too, at its written prices"},
 	{"routes.rules.environments", "convert", "test keys then pay too. The command that creates such a key warns"},
 }
 
