@@ -121,7 +121,8 @@ func (q *QuotaLog) TakeHold(charges []Charge, verdicts []Verdict, open OpenHold)
 }
 
 // openHold proposes the hold, as soon as the log's time is recent enough for its dates.
-// If units are short, the nodes return what they can, and it proposes again once enough are free.
+// If units are short, the nodes return what they can, and it proposes again once enough are free. So it does if the
+// dates were too old for a refill.
 func (q *QuotaLog) openHold(parts []allowance.Request, open OpenHold) (Outcome, error) {
 	var shortAt time.Time
 	for began := time.Now(); ; time.Sleep(holdPoll) {
@@ -151,7 +152,7 @@ func (q *QuotaLog) openHold(parts []allowance.Request, open OpenHold) (Outcome, 
 
 // planHold returns the hold for parts, and sets their verdicts from this node's state. final means that waiting does not help.
 func (q *QuotaLog) planHold(parts []allowance.Request) (h *quota.Hold, outcome Outcome, final bool) {
-	h, outcome = &quota.Hold{At: q.node.Book().Time}, Admitted
+	outcome = Admitted
 	for i := range parts {
 		parts[i].Verdict = q.refusal(parts[i].Charge)
 		outcome = max(outcome, parts[i].Verdict.Outcome)
@@ -159,11 +160,7 @@ func (q *QuotaLog) planHold(parts []allowance.Request) (h *quota.Hold, outcome O
 	if outcome != Admitted {
 		return nil, outcome, true
 	}
-	h.Parts = make([]quota.HoldPart, len(parts))
-	for i := range parts {
-		h.Parts[i], parts[i].Verdict = q.node.PlanHold(q.limiter.instant(), &parts[i].Charge, h.At)
-		outcome = max(outcome, parts[i].Verdict.Outcome)
-	}
+	h, outcome = q.node.NewHold(q.limiter.instant(), parts)
 	return h, outcome, false
 }
 

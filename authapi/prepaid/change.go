@@ -10,6 +10,7 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/web"
+	"sluice/limiter/calendar"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
@@ -50,15 +51,33 @@ func problemOf(err error) error {
 	return err
 }
 
-// propose applies a change to b. The change carries the present period of the refill, because the state machine reads no time zones.
-func (s *Service) propose(ctx context.Context, actor state.Actor, b *quota.Balance, c quota.BalanceChange, audit ...state.AuditEvent) (quota.Outcome, error) {
+// change applies a change to a balance that exists.
+func (s *Service) change(ctx context.Context, actor state.Actor, name quota.BalanceName, c quota.BalanceChange,
+	audit ...state.AuditEvent,
+) (outcome quota.Outcome, err error) {
+	err = s.withBalance(ctx, name, func(p quota.Proposer, b *quota.Balance, _ calendar.Billing) (err error) {
+		if b == nil {
+			return web.NotFound()
+		}
+		outcome, err = s.propose(ctx, p, actor, b, c, audit...)
+		return err
+	})
+	return outcome, err
+}
+
+// propose is one attempt to change b. The change carries the present period of the refill, because the state machine reads no time zones.
+func (s *Service) propose(ctx context.Context, p quota.Proposer, actor state.Actor, b *quota.Balance, c quota.BalanceChange,
+	audit ...state.AuditEvent,
+) (quota.Outcome, error) {
 	ctx, err := cluster.AtLevel(ctx, actor, s.State.Level(), max(state.LevelOf(state.TypeChangeBalance), c.Level()))
 	if err != nil {
 		return "", err
 	}
-	c.Name = b.Name
-	c.Dates = cmp.Or(c.Refill, &b.Refill).Dates(s.Clock().UnixMilli())
+	p.DateBalance(&c, b)
 	result, err := s.Cluster.Propose(ctx, state.ChangeBalance{Actor: actor, Change: quota.Encode(c), Audit: audit})
+	if result.Outcome == string(quota.Short) && !c.Delete { // Delete has its own retries
+		return "", errOutdated
+	}
 	return quota.Outcome(result.Outcome), problemOf(err)
 }
 
@@ -105,7 +124,7 @@ func (s *Service) Grant(ctx context.Context, by Caller, b *quota.Balance, in *Ne
 		return g, false, err
 	}
 	id := quota.GrantIDOf(b.Name.ID(), in.Reference) // so a payment that is reported twice is granted once
-	outcome, err := s.propose(ctx, by.Actor, b, quota.BalanceChange{Grant: grant}, by.audit("balance.granted", b.Name,
+	outcome, err := s.change(ctx, by.Actor, b.Name, quota.BalanceChange{Grant: grant}, by.audit("balance.granted", b.Name,
 		"grant_id", quota.FormatGrantID(id), "amount", strconv.FormatInt(grant.Amount, 10), "reference", in.Reference))
 	if err != nil {
 		return g, false, err
@@ -135,13 +154,13 @@ func (s *Service) Revoke(ctx context.Context, by Caller, b *quota.Balance, grant
 	if !ok {
 		return web.NotFound()
 	}
-	_, err := s.propose(ctx, by.Actor, b, quota.BalanceChange{Revoke: &id}, by.audit("balance.revoked", b.Name, "grant_id", grantID))
+	_, err := s.change(ctx, by.Actor, b.Name, quota.BalanceChange{Revoke: &id}, by.audit("balance.revoked", b.Name, "grant_id", grantID))
 	return err
 }
 
 // Clear ends all grants of a balance.
 func (s *Service) Clear(ctx context.Context, by Caller, b *quota.Balance) (Balance, error) {
-	if _, err := s.propose(ctx, by.Actor, b, quota.BalanceChange{Clear: true}, by.audit("balance.cleared", b.Name)); err != nil {
+	if _, err := s.change(ctx, by.Actor, b.Name, quota.BalanceChange{Clear: true}, by.audit("balance.cleared", b.Name)); err != nil {
 		return Balance{}, err
 	}
 	return s.Get(ctx, b.Name)
@@ -157,7 +176,7 @@ func (s *Service) Delete(ctx context.Context, by Caller, b *quota.Balance) error
 		if err != nil || now.Remaining > 0 || now.Held > 0 {
 			return cmp.Or[error](err, errNotEmpty)
 		}
-		outcome, err := s.propose(ctx, by.Actor, b, quota.BalanceChange{Delete: true}, by.audit("balance.deleted", b.Name))
+		outcome, err := s.change(ctx, by.Actor, b.Name, quota.BalanceChange{Delete: true}, by.audit("balance.deleted", b.Name))
 		if err != nil || outcome == quota.Done {
 			return err
 		}

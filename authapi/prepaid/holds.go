@@ -114,8 +114,19 @@ func (s *Service) hold(ctx context.Context, name quota.BalanceName, amount, ttl,
 	return openHold(change.ID, result.ExpiresAt), nil
 }
 
-func (s *Service) proposeHold(ctx context.Context, change quota.HoldChange) (state.Result, error) {
-	result, err := s.Cluster.Propose(ctx, state.ChangeHold{Change: quota.Encode(change)})
+// proposeHold renews or settles h. cmd is complete, except for its Change.
+func (s *Service) proposeHold(ctx context.Context, cmd state.ChangeHold, change quota.HoldChange, h *quota.Hold) (result state.Result, err error) {
+	err = s.withDates(ctx, func(p quota.Proposer) (err error) {
+		if err := p.DateHold(&change, h); err != nil {
+			return err
+		}
+		cmd.Change = quota.Encode(change)
+		result, err = s.Cluster.Propose(ctx, cmd)
+		if result.Outcome == string(quota.Short) {
+			return errOutdated
+		}
+		return err
+	})
 	return result, problemOf(err)
 }
 
@@ -163,30 +174,30 @@ func (s *Service) changeHold(c *edge.Call, change quota.HoldChange) error {
 	change.ID = id
 	change.Organization = h.Organization
 	if change.TTL > 0 {
-		result, err := s.proposeHold(ctx, change)
+		result, err := s.proposeHold(ctx, state.ChangeHold{}, change, h)
 		return answer(c, openHold(id, result.ExpiresAt), false, err)
 	}
-	shown, err := s.settle(ctx, c, change, h.Note)
+	shown, err := s.settle(ctx, c, change, h)
 	return answer(c, shown, false, err)
 }
 
-// settle charges the cost of a hold with this note, and counts the cost as usage.
-func (s *Service) settle(ctx context.Context, c *edge.Call, change quota.HoldChange, note []byte) (Hold, error) {
-	cmd := state.ChangeHold{Change: quota.Encode(change)}
+// settle charges the cost of a hold, and counts the cost as usage.
+func (s *Service) settle(ctx context.Context, c *edge.Call, change quota.HoldChange, h *quota.Hold) (Hold, error) {
+	var cmd state.ChangeHold
 	if s.State.Level() >= state.HoldUsageLevel {
 		// One command carries both, so that a crash cannot leave a charge that no report shows.
-		cmd.Usage = s.Meter.SettledRows(note, change.Cost, s.Clock())
+		cmd.Usage = s.Meter.SettledRows(h.Note, change.Cost, s.Clock())
 		cmd.MaxRows = uint64(s.MaxUsageRows)
 	}
-	result, err := s.Cluster.Propose(ctx, cmd)
+	result, err := s.proposeHold(ctx, cmd, change, h)
 	if err != nil {
-		return Hold{}, problemOf(err)
+		return Hold{}, err
 	}
 	if result.Outcome == string(quota.Done) { // a repeated settlement must not count twice
 		if cmd.Usage == nil {
-			s.Meter.RecordSettled(note, change.Cost, s.Clock())
+			s.Meter.RecordSettled(h.Note, change.Cost, s.Clock())
 		}
-		if held, ok := meter.ReadHeld(note); ok {
+		if held, ok := meter.ReadHeld(h.Note); ok {
 			c.RecordSettlement(&held, change.Cost)
 		}
 	}

@@ -118,8 +118,10 @@ func (s *Service) Entries(ctx context.Context, b *quota.Balance, after string, l
 		return nil, "", errCursor
 	}
 	if now := s.Clock().UnixMilli(); b.RefillDue(now) || now >= b.Account.NextExpiry() {
-		// Any change writes the entries that are due. If it fails, the history is only older.
-		_, _ = s.propose(ctx, state.Actor{Operator: true}, b, quota.BalanceChange{})
+		// Any change writes the entries that are due. If it fails, the history is only older, so one attempt is enough.
+		if p, err := s.proposer(false); err == nil {
+			_, _ = s.propose(ctx, p, state.Actor{Operator: true}, b, quota.BalanceChange{})
+		}
 	}
 	entries, err := b.Entries(s.records(), before, limit+1)
 	if len(entries) > limit {

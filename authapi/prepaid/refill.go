@@ -3,7 +3,6 @@ package prepaid
 import (
 	"cmp"
 	"context"
-	"time"
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/web"
@@ -12,9 +11,6 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// stalePause is the wait before a refill is planned again. At the end of a period, the log's time and this node's may disagree.
-const stalePause = 20 * time.Millisecond
-
 // configure proposes a change of a balance's settings, unless the balance has them already.
 func (s *Service) configure(ctx context.Context, actor state.Actor, name quota.BalanceName, c quota.BalanceChange,
 	audit state.AuditEvent,
@@ -22,18 +18,18 @@ func (s *Service) configure(ctx context.Context, actor state.Actor, name quota.B
 	if err := s.Cluster.CatchUpToWrite(); err != nil {
 		return "", err
 	}
-	err = s.withBalance(ctx, name, func(b *quota.Balance, billing calendar.Billing) (again bool, err error) {
+	err = s.withBalance(ctx, name, func(p quota.Proposer, b *quota.Balance, billing calendar.Billing) (err error) {
 		if c.Create {
 			b = &quota.Balance{Name: name}
 		} else if b == nil {
-			return false, web.NotFound()
+			return web.NotFound()
 		}
-		planned, refill := s.plan(ctx, b, billing, c)
+		planned, refill := s.plan(ctx, p, b, billing, c)
 		newLowAt := c.LowAt != nil && *c.LowAt != b.LowAt
 		if c.Create || refill != b.Refill || newLowAt {
-			outcome, err = s.propose(ctx, actor, b, planned, audit)
+			outcome, err = s.propose(ctx, p, actor, b, planned, audit)
 		}
-		return false, err
+		return err
 	})
 	if err == nil && c.Refill != nil { // the owner's billing day may have changed meanwhile
 		err = s.followOwner(ctx, name)
@@ -42,7 +38,7 @@ func (s *Service) configure(ctx context.Context, actor state.Actor, name quota.B
 }
 
 // plan returns c as the cluster's level takes it, and the refill that b has afterwards.
-func (s *Service) plan(ctx context.Context, b *quota.Balance, billing calendar.Billing,
+func (s *Service) plan(ctx context.Context, p quota.Proposer, b *quota.Balance, billing calendar.Billing,
 	c quota.BalanceChange,
 ) (quota.BalanceChange, quota.Refill) {
 	if c.Refill == nil {
@@ -56,7 +52,7 @@ func (s *Service) plan(ctx context.Context, b *quota.Balance, billing calendar.B
 	}
 	f.OfOwner = f.OfOwner && b.Name.By == quota.ByOwner
 	c.Refill = nil
-	c.NewRefill = b.PlanRefill(f, billing, s.Clock().UnixMilli())
+	c.NewRefill = b.PlanRefill(f, billing, p.At)
 	return c, c.NewRefill.New
 }
 
@@ -72,24 +68,28 @@ func (s *Service) FollowOwner(ctx context.Context, org, owner string) error {
 }
 
 // followOwner reads again after each change. So if a balance and its owner change at once, the later call sees both.
-func (s *Service) followOwner(ctx context.Context, name quota.BalanceName) error {
-	return s.withBalance(ctx, name, func(b *quota.Balance, billing calendar.Billing) (again bool, err error) {
-		if b == nil {
-			return false, nil
-		}
-		c := b.Upkeep(billing, s.Clock().UnixMilli())
-		if c == nil || c.NewRefill == nil {
-			return false, nil
-		}
-		_, err = s.propose(ctx, state.Actor{Operator: true}, b, *c)
-		return true, err
-	})
+func (s *Service) followOwner(ctx context.Context, name quota.BalanceName) (err error) {
+	for changed := true; changed && err == nil; {
+		err = s.withBalance(ctx, name, func(p quota.Proposer, b *quota.Balance, billing calendar.Billing) error {
+			changed = false
+			if b == nil {
+				return nil
+			}
+			c := b.Upkeep(billing, p.At)
+			if c == nil || c.NewRefill == nil {
+				return nil
+			}
+			changed = true
+			_, err := s.propose(ctx, p, state.Actor{Operator: true}, b, *c)
+			return err
+		})
+	}
+	return err
 }
 
-// withBalance calls change with a balance, which may be nil, and its owner's billing. It repeats that if change asks for it, or if the
-// log has found the plan for a refill out of date.
-func (s *Service) withBalance(ctx context.Context, name quota.BalanceName, change func(*quota.Balance, calendar.Billing) (again bool, err error)) error {
-	for ctx.Err() == nil {
+// withBalance is withDates for a change of a balance. Each attempt gets the balance, which may be nil, and its owner's billing.
+func (s *Service) withBalance(ctx context.Context, name quota.BalanceName, attempt func(quota.Proposer, *quota.Balance, calendar.Billing) error) error {
+	return s.withDates(ctx, func(p quota.Proposer) error {
 		var owner *state.Owner
 		r, err := quota.Read[quota.Record](s.records(), quota.RecordKey(name.ID()))
 		if err == nil && name.By == quota.ByOwner {
@@ -98,12 +98,6 @@ func (s *Service) withBalance(ctx context.Context, name quota.BalanceName, chang
 		if err != nil {
 			return err
 		}
-		again, err := change(r.Balance, calendar.Billing(cmp.Or(owner, new(state.Owner)).Billing))
-		if cluster.RefusedWith(err, string(quota.Stale)) {
-			time.Sleep(stalePause)
-		} else if err != nil || !again {
-			return err
-		}
-	}
-	return state.ErrUnavailable
+		return attempt(p, r.Balance, calendar.Billing(cmp.Or(owner, new(state.Owner)).Billing))
+	})
 }

@@ -14,7 +14,7 @@ var mayBeNumbers = []string{
 	// The limiter may not import package state. TestLevels_OfTheLimiterAgree in that package checks these values.
 	"limiter/quota.BookingsLevel", "limiter/quota.OffersLevel", "limiter/quota.TermsLevel",
 	"limiter/quota.AdvancesLevel", "limiter/quota.LossesLevel", "limiter/quota.RenewalsLevel", "limiter/quota.PeriodEndLevel",
-	"limiter/quota.WholeCostLevel", "limiter/quota.ErasLevel", "limiter/quota.TakenFromLevel",
+	"limiter/quota.WholeCostLevel", "limiter/quota.ErasLevel", "limiter/quota.TakenFromLevel", "limiter/quota.DatesLevel",
 	"raftfsm/state.TypeRaiseLevel", // the number of a command
 }
 

@@ -53,11 +53,11 @@ func (e *entry) itemLimit() int64 {
 
 // demand returns the units that an item with the limit itemLimit should get for the waiting requests, and whether the
 // item should ask for them now. If not, wanted is 0. w is the node's view of the window.
-func (n *Node) demand(e *entry, w *quota.Tally, itemLimit int64) (wanted int64, ask bool) {
+func (n *Node) demand(t rule.Instant, e *entry, w *quota.Tally, itemLimit int64) (wanted int64, ask bool) {
 	limit := e.record.LimitFor(e.id, itemLimit)
 	free := limit - w.Load()
 	recalling := slices.ContainsFunc(e.waiters, func(r *Request) bool { return r.answered })
-	itemMayFreeUnits := n.canAdopt(e) || e.record.Balance.RefillDue(n.book.Load().Time)
+	itemMayFreeUnits := n.canAdopt(e) || n.refillDue(t, e)
 	for _, r := range e.waiters {
 		if r.Charge.Rule.Limit != itemLimit {
 			continue
@@ -108,7 +108,7 @@ func (n *Node) plan(t rule.Instant, e *entry) (it quota.Item, due priority, size
 	it.Close = n.idle(t, e) && e.carry == 0 && len(e.refunds) == 0 && len(e.running) == 0
 
 	// What the node asks for.
-	wanted, ask := n.demand(e, &w, it.Limit)
+	wanted, ask := n.demand(t, e, &w, it.Limit)
 	// Until the allowance covers what was admitted without the log, other nodes can spend those units a second time.
 	cover := min(e.uncovered(), max(free, 0))
 	it.Need = min(max(wanted-kept, 0)+cover, quota.MaxUnits)

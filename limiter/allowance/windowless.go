@@ -48,8 +48,10 @@ func (n *Node) usable(t rule.Instant, e *entry, limit, nowMillis int64) bool {
 		}
 		// The allowance may be from a grant that has ended, so the node would spend credits that are expired or revoked.
 		grantEnded := e.mine.Era != b.Account.Era
-		grantDue := max(n.book.Load().Time, nowMillis) >= b.Account.NextExpiry()
-		if grantEnded || grantDue {
+		now := max(n.book.Load().Time, nowMillis)
+		grantDue := now >= b.Account.NextExpiry()
+		refillsDue := b.HasIdlePeriods(now) && n.Off.Keeps(quota.StopAfterIdlePeriod)
+		if grantEnded || grantDue || refillsDue {
 			return false
 		}
 	}
@@ -73,14 +75,19 @@ func (e *entry) windowlessView(book *quota.Book) quota.Tally {
 	return w
 }
 
+// refillDue reports whether the entry's next item will bring a refill, once the log's time has caught up after an outage.
+func (n *Node) refillDue(t rule.Instant, e *entry) bool {
+	return e.record.Balance.RefillDue(max(n.book.Load().Time, n.timeAfterDraw(t)))
+}
+
 // refuseWindowless refuses a request that the allowance does not cover, and reports whether the node can do so now.
 //
 // Unlike a quota, a balance can grow at any moment. So the node asks the log before it refuses, but only once a second.
 func (n *Node) refuseWindowless(t rule.Instant, e *entry, r *Request, limit int64) (decided bool) {
-	book := n.book.Load()
-	if e.record.Balance.RefillDue(book.Time) {
-		return false // the request's item will bring the refill
+	if n.refillDue(t, e) {
+		return false
 	}
+	book := n.book.Load()
 	w := e.windowlessView(book)
 	if w.Used()+r.Total > limit {
 		// The node may not have applied a grant yet, and would refuse a customer who has just paid.
@@ -196,6 +203,23 @@ func (n *Node) DoubtMissing(id quota.ID) bool {
 	return true
 }
 
+// NewHold returns the hold for the requests' charges, and sets their verdicts as [Node.PlanHold] does. outcome is the worst of them.
+func (n *Node) NewHold(t rule.Instant, parts []Request) (h *quota.Hold, outcome rule.Outcome) {
+	h = &quota.Hold{At: n.book.Load().Time, Parts: make([]quota.HoldPart, len(parts))}
+	if n.knowsDates() {
+		h.Now = t.Millis
+	}
+	outcome = rule.Admitted
+	for i := range parts {
+		h.Parts[i], parts[i].Verdict = n.PlanHold(t, &parts[i].Charge, h.At)
+		outcome = max(outcome, parts[i].Verdict.Outcome)
+	}
+	return h, outcome
+}
+
+// knowsDates reports whether the log has the rules of quota.DatesLevel.
+func (n *Node) knowsDates() bool { return n.Level != nil && n.Level() >= quota.DatesLevel }
+
 // PlanHold returns a charge as the part of a quota.Hold, with the dates for the Unix millisecond at. If the node's state
 // has too few free units for it, busy is the refusal to give once the caller has waited long enough. Otherwise busy is zero.
 // If busy is Undecided, the part must not be proposed, and the caller may try again with a newer time of the log.
@@ -212,9 +236,11 @@ func (n *Node) PlanHold(t rule.Instant, c *rule.Charge, at int64) (part quota.Ho
 	e.describe(&part.Item, at)
 	part.Item.Bucket = c.Bucket // e may be temporary, and then has no bucket
 
-	// The log's time is old in a new or idle cluster. Dates move a record by one period at most, so the settlement would count in a
-	// period that has ended, and leave the whole limit to the present one.
-	if quota.HasPeriods(e.id) && e.parts().At(t.Millis) > part.Item.Dates.Part+1 {
+	// The log's time is old in a new or idle cluster. Dates move a record by one period at most, so the hold would be checked
+	// against a period that has ended. After an outage, the log would only send the hold back.
+	tooOld := quota.HasPeriods(e.id) && e.parts().At(t.Millis) > part.Item.Dates.Part+1
+	lags := n.knowsDates() && n.book.Load().Lags(t.Millis) && n.Off.Keeps(quota.AwaitLogTime)
+	if tooOld || lags {
 		n.needsTime.Store(true)
 		n.Wake()
 		return part, rule.Verdict{Outcome: rule.Undecided, Reason: rule.ReasonDraw, Limit: c.Rule.Limit, RetryAfter: 1}

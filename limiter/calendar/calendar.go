@@ -131,6 +131,12 @@ func (w Window) String() string {
 // Seconds returns the length of w's longest period, such as 31 days for months. It ignores daylight saving time.
 func (w Window) Seconds() int64 { return periodDays[w.period()] * daySeconds }
 
+// MeanSeconds returns the mean length of w's periods. It does not read the table of time zones.
+func (w Window) MeanSeconds() int64 {
+	const year = 146_097 * daySeconds / 400 // the Gregorian calendar repeats after 400 years
+	return [...]int64{daySeconds, 7 * daySeconds, year / 12, year}[w.period()]
+}
+
 // At returns the number of the period that contains a Unix time in seconds. Periods are numbered by their local dates, so a
 // change of the zone's rules does not renumber them.
 func (w Window) At(unix int64) int64 {

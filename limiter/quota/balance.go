@@ -67,6 +67,9 @@ type Balance struct {
 	ReservesByEra bool `cbor:"100,keyasint,omitempty"`
 	// Next is the period that contains RefilledUntil, unless it is outdated or zero. See [Balance.LacksNextRefill].
 	Next RefillDates `cbor:"110,keyasint,omitzero"`
+	// CatchesUp is true if Refill has been in force since before RefilledUntil, so that every period from then on is due. It is
+	// false until the first command at DatesLevel.
+	CatchesUp bool `cbor:"140,keyasint,omitempty"`
 }
 
 // NeverLow is the Balance.LowAt of a balance that causes no notices.
@@ -169,14 +172,13 @@ func (s *Rules) finishGrants(id ID, r *Record) {
 
 // AccountAt returns a copy of the account, with the expiries and the refill that a command at this time would bring. The state
 // machine must not call it.
-func (b *Balance) AccountAt(now int64) *balance.Account { return &b.copyAt(now).Account }
+func (b *Balance) AccountAt(now int64) *balance.Account { return &b.copyAt(now, false).Account }
 
-// copyAt is like AccountAt, for the whole balance.
-func (b *Balance) copyAt(now int64) *Balance {
+// copyAt is like AccountAt, for the whole balance. awaitsCosts is the result of Record.awaitsCosts. It does not change what is left.
+func (b *Balance) copyAt(now int64, awaitsCosts bool) *Balance {
 	later := *b
 	later.Account = b.Account.Clone()
-	later.Account.Expire(now)
-	later.takeRefill(now, b.Refill.Dates(now))
+	later.advance(now, b.Refill.Dates(now), awaitsCosts)
 	return &later
 }
 
@@ -195,7 +197,7 @@ func (r *Record) BalanceStatement(book *Book, now int64, views []View) (s balanc
 	now = max(now, book.Time)
 	r = r.copyBalance()
 	r.RefillForRenewals(book, now)
-	r.Balance = r.Balance.copyAt(now)
+	r.Balance = r.Balance.copyAt(now, r.awaitsCosts())
 	account := &r.Balance.Account
 	held := slices.Clone(r.Holds)
 	var inDoubt []balance.Claim

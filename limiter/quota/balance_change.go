@@ -15,7 +15,8 @@ const (
 	Done     Outcome = ""
 	Repeated Outcome = "repeated" // an earlier command has done the same
 	// Short means that a hold has not got its units, or that a balance was not deleted because it is not empty. The nodes now report
-	// and return what they have, so another attempt may succeed.
+	// and return what they have, so another attempt may succeed. From DatesLevel on, it can also mean that the command's dates do not
+	// fit the log's time. The command has moved that time, so its proposer can compute them again.
 	Short Outcome = "short"
 )
 
@@ -29,7 +30,7 @@ const (
 	TooMuch         Outcome = "grant_too_large"  // the total would exceed balance.MaxTotal
 	NoRoom          Outcome = "balance_limit"    // the tenant has as many balances, entries and holds as it may
 	Irrevocable     Outcome = "irrevocable"      // a negative grant cannot be revoked
-	Stale           Outcome = "stale"            // the refill is no longer what a RefillChange has assumed
+	Stale           Outcome = "stale"            // below DatesLevel, the refill is no longer what a RefillChange has assumed
 	HoldSettled     Outcome = "hold_settled"
 	HoldExpired     Outcome = "hold_expired"
 )
@@ -48,6 +49,8 @@ type BalanceChange struct {
 	LowAt  *int64  `cbor:"4,keyasint,omitzero"`
 	// NewRefill takes the place of Refill from TermsLevel on. Unlike Refill, it also changes the running period.
 	NewRefill *RefillChange `cbor:"90,keyasint,omitempty"`
+	// Now is the proposer's clock, or 0. See [Book.Lags].
+	Now int64 `cbor:"140,keyasint,omitempty"`
 
 	Create bool             `cbor:"5,keyasint,omitempty"`
 	Grant  *NewGrant        `cbor:"6,keyasint,omitempty"`
@@ -106,6 +109,9 @@ func (s *Rules) ChangeBalance(c *BalanceChange, room int64) Outcome {
 	}
 	id := c.Name.ID()
 	number := s.book.next() // the counter also tells which of two nodes' views is newer
+	if s.isOutdated(id, c) {
+		return Short
+	}
 	r := s.openWindowless(id, c.Dates)
 	outcome := Done
 	switch {
@@ -144,7 +150,8 @@ func (s *Rules) ChangeBalance(c *BalanceChange, room int64) Outcome {
 	}
 	if outcome == Done && c.Refill != nil {
 		r.Balance.Refill = *c.Refill
-		s.refill(id, r.Balance, c.Dates)
+		r.Balance.CatchesUp = false
+		s.refill(id, r.Balance, c.Dates, false)
 	}
 	s.saveWindowless(id, r)
 	return outcome

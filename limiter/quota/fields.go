@@ -1294,6 +1294,10 @@ func (w writer) balance(v *Balance) writer {
 		w = w.field(110).refillDates(&v.Next)
 		fields++
 	}
+	if v.CatchesUp {
+		w = w.field(140).flag()
+		fields++
+	}
 	return w.end(start, fields)
 }
 
@@ -1335,6 +1339,8 @@ func (r *reader) balance(v *Balance) {
 		case 110:
 			v.Next = old.Next
 			r.refillDates(&v.Next)
+		case 140:
+			v.CatchesUp = r.flag()
 		default:
 			r.fail()
 			return

@@ -33,6 +33,8 @@ type Hold struct {
 	ExpiryCost int64 `cbor:"4,keyasint,omitempty"`
 	// Note is for the caller, and means nothing here.
 	Note []byte `cbor:"5,keyasint,omitempty"`
+	// Now is the proposer's clock, or 0. It is not stored. See [Book.Lags].
+	Now int64 `cbor:"140,keyasint,omitempty"`
 
 	// The state machine sets the other fields. End is Done while the hold is open, and then HoldSettled or HoldExpired.
 	ExpiresAt int64   `cbor:"6,keyasint,omitempty"`
@@ -100,6 +102,10 @@ type HoldChange struct {
 	TTL int64 `cbor:"4,keyasint,omitempty"`
 	// Cost is charged to each of the hold's quotas and balances, even if it is above what they hold.
 	Cost int64 `cbor:"5,keyasint,omitempty"`
+	// Now is as in a Hold, for a renewal or a settlement. Dates has the Dates and Cycle, or the Refill, of the parts whose period has
+	// ended since the opening. Both require DatesLevel.
+	Now   int64  `cbor:"140,keyasint,omitempty"`
+	Dates []Item `cbor:"141,keyasint,omitempty"`
 }
 
 func (c *HoldChange) valid() bool {
@@ -108,7 +114,7 @@ func (c *HoldChange) valid() bool {
 			return false
 		}
 	}
-	return c.Organization != "" && c.TTL >= 0 && c.TTL <= MaxTTL && c.Cost >= 0 && c.Cost <= rule.MaxCost
+	return c.Organization != "" && c.TTL >= 0 && c.TTL <= MaxTTL && c.Cost >= 0 && c.Cost <= rule.MaxCost && len(c.Dates) <= MaxItems
 }
 
 // valid checks the fields that a proposer sets.
@@ -144,7 +150,7 @@ func (s *Rules) ChangeHold(c *HoldChange, room int64) (outcome Outcome, expiresA
 			Organization: c.Organization, At: c.Open.At, Parts: slices.Clone(c.Open.Parts),
 			ExpiryCost: c.Open.ExpiryCost, Note: c.Open.Note, ExpiresAt: s.book.Time + c.TTL,
 		}
-		if ok := s.setAside(h); !ok {
+		if ok := s.setAside(h, c.Open.Now); !ok {
 			return Short, 0
 		}
 	case h.Organization != c.Organization: // the hold is unknown, or belongs to another organization
@@ -153,10 +159,12 @@ func (s *Rules) ChangeHold(c *HoldChange, room int64) (outcome Outcome, expiresA
 		return Repeated, h.ExpiresAt
 	case h.End != Done: // the hold has ended, and was charged then
 		return h.End, h.ExpiresAt
+	case s.lags(c.Now), s.costAwaitsRefill(h, c.Cost, c.Dates):
+		return Short, h.ExpiresAt
 	case c.TTL > 0:
 		h.ExpiresAt = max(h.ExpiresAt, s.book.Time+c.TTL)
 	default:
-		s.endHold(h, HoldSettled, c.Cost)
+		s.endHold(h, HoldSettled, c.Cost, c.Dates)
 	}
 	s.saveHold(c.ID, h, oldDue)
 	return Done, h.ExpiresAt
@@ -171,15 +179,18 @@ func (s *Rules) saveHold(id HoldID, h *Hold, oldDue int64) {
 	s.putCounted(HoldKey(id), Encode(h))
 }
 
-// setAside takes the units of all parts, or of none. It marks each record that has too few as short.
-func (s *Rules) setAside(h *Hold) (ok bool) {
+// setAside takes the units of all parts, or of none. It marks each record that has too few as short. now is Hold.Now.
+func (s *Rules) setAside(h *Hold, now int64) (ok bool) {
 	records := make([]*Record, len(h.Parts))
-	ok = true
+	ok = !s.lags(now)
 	for i := range h.Parts {
 		it := new(h.Parts[i].Item)
 		it.Label = s.undated(it.Label) // the hold may still be refused
 		r, free := s.openForHold(h.At, it)
 		records[i] = r
+		if r != nil && s.lacksRefill(r.Balance, it.Refill) {
+			ok = false
+		}
 		if free < it.Need {
 			ok = false
 			if r != nil {
@@ -227,16 +238,23 @@ func (s *Rules) openForHold(at int64, it *Item) (r *Record, free int64) {
 	return r, s.free(it.Quota, r)
 }
 
-// endHold releases the units of an open hold, and charges the cost to each of its parts. end is HoldSettled or HoldExpired.
-func (s *Rules) endHold(h *Hold, end Outcome, cost int64) {
+// endHold releases the units of an open hold, and charges the cost to each of its parts. end is HoldSettled or HoldExpired, and
+// dates are as in HoldChange.
+func (s *Rules) endHold(h *Hold, end Outcome, cost int64, dates []Item) {
 	for _, p := range h.Parts {
 		id := p.Item.Quota
 		partCost := SettledCost(cost, p.Least)
+		present := itemFor(dates, id)
 		if !Windowless(id) {
+			// The opening's dates move a record by one period at most. Future ones would end a period early.
+			if present.Quota == id && present.Dates.Begin <= s.book.Time && s.off.Keeps(SettlementHasDates) {
+				p.Item.Dates = present.Dates
+				p.Item.Cycle = present.Cycle
+			}
 			s.settleQuota(h.At, p.Item, partCost)
 			continue
 		}
-		r := s.openWindowless(id, nil)
+		r := s.openWindowless(id, present.Refill)
 		if r == nil { // the balance was deleted
 			continue
 		}
@@ -263,6 +281,9 @@ func (s *Rules) settleQuota(at int64, it Item, cost int64) {
 	r, t := s.openQuota(at, &it)
 	r.addHold(balance.Claim{Units: -it.Need})
 	t.Held = r.held()
+	if s.level >= DatesLevel {
+		t.pay(it.Limit) // an older debt comes first, as it does if a request has come in this part
+	}
 
 	// The cost begins as a debt, and the present part pays what it can.
 	t.Owed = min(t.Owed+cost, MaxUnits)
@@ -278,8 +299,8 @@ func (s *Rules) settleQuota(at int64, it Item, cost int64) {
 	s.written += maxWritten / MaxItems // so a Sweep changes no more quotas, with their notices, than a Sync has
 }
 
-// sweepHold ends or forgets a hold that has been due for margin milliseconds.
-func (s *Rules) sweepHold(id HoldID, margin int64) {
+// sweepHold ends or forgets a hold that has been due for margin milliseconds. dates are as in HoldChange.
+func (s *Rules) sweepHold(id HoldID, margin int64, dates []Item) {
 	if s.off.Lacks(ExpiryMargin) {
 		margin = 0
 	}
@@ -290,8 +311,10 @@ func (s *Rules) sweepHold(id HoldID, margin int64) {
 		return
 	}
 	if h.End == Done { // still open
-		s.endHold(h, HoldExpired, h.ExpiryCost)
-		s.saveHold(id, h, due)
+		if !s.costAwaitsRefill(h, h.ExpiryCost, dates) { // otherwise the hold stays due
+			s.endHold(h, HoldExpired, h.ExpiryCost, dates)
+			s.saveHold(id, h, due)
+		}
 		return
 	}
 	s.store.Delete(dueKey(due, id))

@@ -1,6 +1,7 @@
 package quota
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -45,6 +46,8 @@ type RefillChange struct {
 	Due int64 `cbor:"5,keyasint,omitempty"`
 	// Dates are the present period of New.
 	Dates *RefillDates `cbor:"6,keyasint,omitempty"`
+	// Next is for Balance.Next. It requires DatesLevel.
+	Next *RefillDates `cbor:"140,keyasint,omitempty"`
 }
 
 // RefillDue reports whether the period that contains a time still lacks its refill. b may be nil.
@@ -77,11 +80,17 @@ func (b *Balance) takeRefill(now int64, d *RefillDates) (g balance.Grant, added 
 	return g, b.Account.Add(g)
 }
 
-// refill is like takeRefill, at the log's time and with an entry in the history.
-func (s *Rules) refill(id ID, b *Balance, d *RefillDates) {
-	g, added := b.takeRefill(s.book.Time, d)
-	if added {
+// refill is like Balance.advance, at the log's time and with entries in the history.
+func (s *Rules) refill(id ID, b *Balance, d *RefillDates, awaitsCosts bool) {
+	now := s.book.Time
+	if s.level >= DatesLevel {
+		d = cmp.Or(b.presentDates(now, d), d)
+	}
+	for _, g := range b.advance(now, d, awaitsCosts && s.off.Keeps(IdleRefillsAwaitCosts)) {
 		s.addEntry(id, Entry{Kind: EntryRefilled, Amount: g.Amount, Grant: g})
+	}
+	if s.level >= DatesLevel && !b.RefillDue(now) && s.off.Keeps(IdleRefillsPay) {
+		b.CatchesUp = b.Refill.Amount > 0
 	}
 	if s.off.Lacks(RefillOnce) {
 		b.RefilledUntil = min(b.RefilledUntil, s.book.Time+1)
@@ -113,11 +122,19 @@ func (s *Rules) noteWithdrawn(b *Balance, g *balance.Grant) {
 // changeRefill applies a RefillChange.
 func (s *Rules) changeRefill(id ID, b *Balance, c *RefillChange) Outcome {
 	if b.Refill != c.Old || b.RefilledUntil != c.OldUntil {
-		return Stale // the command's dates were computed from another refill or period
+		// The command's dates were computed from another refill or period.
+		if s.level >= DatesLevel {
+			return Short
+		}
+		return Stale
 	}
 	b.Last = b.lastRefill() // before the settings change, because it may be derived from them
 	b.Refill = c.New
 	b.RefilledUntil = c.Until
+	b.CatchesUp = false // the periods since c.Until may have been cancelled
+	if b.Refill.hasPeriod(c.Next, c.Until) {
+		b.Next = *c.Next
+	}
 	if c.Due != 0 {
 		// The running period continues. Its grant moves to the new end, so a new billing day neither grants nor takes anything.
 		b.Last.Refill.Window = c.New.Window
@@ -133,8 +150,7 @@ func (s *Rules) changeRefill(id ID, b *Balance, c *RefillChange) Outcome {
 		}
 	}
 	// The running period may have ended with this change, or there may have been none.
-	b.Account.Expire(s.book.Time)
-	s.refill(id, b, c.Dates)
+	s.refill(id, b, c.Dates, false)
 	return Done
 }
 

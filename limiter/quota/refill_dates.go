@@ -42,7 +42,7 @@ func (f Refill) Dates(at int64) *RefillDates {
 //
 // A new billing day or time zone moves the end of the running period, as for a quota that is in use.
 func (b *Balance) PlanRefill(f Refill, billing calendar.Billing, now int64) *RefillChange {
-	b = b.copyAt(now) // the command will first bring a refill that is due, and must not be Stale for that
+	b = b.copyAt(now, false) // the command will first bring a refill that is due, and must not be Stale for that
 	c := &RefillChange{Old: b.Refill, OldUntil: b.RefilledUntil, Until: b.RefilledUntil}
 	if f.Amount == 0 {
 		return c // a cancellation keeps Until, so subscribing again brings no second refill in this period
@@ -91,9 +91,9 @@ func (b *Balance) PlanRefill(f Refill, billing calendar.Billing, now int64) *Ref
 }
 
 // Upkeep returns the command that a balance needs although no request has come, or nil. The refill may have to follow the owner's
-// billing, or an expiry may have to cause a Low.
+// billing, or an expiry may have to cause a Low. [Proposer.DateBalance] completes the command.
 func (b *Balance) Upkeep(billing calendar.Billing, now int64) *BalanceChange {
-	c := &BalanceChange{Name: b.Name, Dates: b.Refill.Dates(now)}
+	c := new(BalanceChange)
 	if b.Refill.OfOwner {
 		plan := b.PlanRefill(b.Refill, billing, now)
 		if plan.New.Window != plan.Old.Window {

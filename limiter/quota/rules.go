@@ -163,6 +163,9 @@ const TermsLevel = 6
 // and Balance.ReservesByEra.
 const AdvancesLevel = 7
 
+// NewestLevel is the highest level that a cluster of this version can have. The simulators run at it.
+const NewestLevel = DatesLevel
+
 // SetLevel gives the rules the cluster's level at this entry of the log. Without it, they are those of the first release with quotas.
 func (s *Rules) SetLevel(level uint64) { s.level = level }
 

@@ -177,6 +177,19 @@ const (
 	// RunningKeepsEra: a request is charged in the era that has admitted it, even if its allowance has moved to the next one.
 	RunningKeepsEra
 
+	// IdleRefillsPay: periods without a command pay a balance's debt. It is the first safeguard of quiet clusters.
+	IdleRefillsPay
+	// AwaitRefill: no hold opens or is charged, and no balance changes, while a refill is due that the command cannot bring.
+	AwaitRefill
+	// SettlementHasDates: a settlement counts in a quota by its own dates, and not by those of the hold's opening.
+	SettlementHasDates
+	// IdleRefillsAwaitCosts: periods without a command also pay the costs that come later.
+	IdleRefillsAwaitCosts
+	// AwaitLogTime: holds and changes of balances wait while the log's time is from before an outage.
+	AwaitLogTime
+	// StopAfterIdlePeriod: a node stops using a balance's allowance when a whole period has passed without its refill.
+	StopAfterIdlePeriod
+
 	// endOfSafeguards must follow the last safeguard. The simulator switches off each one before it.
 	endOfSafeguards
 )

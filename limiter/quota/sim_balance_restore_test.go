@@ -37,10 +37,8 @@ func (s *shop) checkRestore() {
 
 // spendBeforeRestore gives the new cluster a balance of the same name, and spends some of it.
 func (s *shop) spendBeforeRestore() {
-	s.commit(func(rules *quota.Rules) {
-		rules.ChangeBalance(&quota.BalanceChange{Name: creditsName, Create: true}, simRoom)
-		rules.ChangeBalance(&quota.BalanceChange{Name: creditsName, Grant: &quota.NewGrant{Reference: "new", Amount: 50}}, simRoom)
-	})
+	s.commitChange(&quota.BalanceChange{Create: true})
+	s.commitChange(&quota.BalanceChange{Grant: &quota.NewGrant{Reference: "new", Amount: 50}})
 	reason := s.try(oneOf(s.world, s.up()...), s.newCall(1+s.Int64N(10), credits))
 	s.check(reason == 0, "stranded: a new cluster answers %v", reason)
 	s.pause(2 * simDeadAfter)
@@ -55,5 +53,6 @@ func (s *shop) expireHolds() {
 			c.Holds = append(c.Holds, id)
 		}
 	}
+	succeed(s.proposer(s.leaderSkew).DateSweep(c))
 	s.commit(func(rules *quota.Rules) { succeed(rules.Sweep(c)) })
 }

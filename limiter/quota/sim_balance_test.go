@@ -1,6 +1,7 @@
 package quota_test
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -79,9 +80,7 @@ func runShop(w *world) {
 	if w.one(3) {
 		s.refill = quota.Refill{Amount: 5 + w.Int64N(40), Window: 2}
 	}
-	w.commit(func(rules *quota.Rules) {
-		rules.ChangeBalance(&quota.BalanceChange{Name: creditsName, Create: true, Refill: &s.refill}, simRoom)
-	})
+	s.commitChange(&quota.BalanceChange{Create: true, Refill: &s.refill})
 	if w.one(8) {
 		s.fillDisk(oneOf(w, w.nodes...))
 	}
@@ -131,6 +130,7 @@ func (s *shop) step() {
 		}
 	}
 	if c.Len() > 0 {
+		succeed(s.proposer(s.leaderSkew).DateSweep(c))
 		s.propose(func(rules *quota.Rules) { succeed(rules.Sweep(c)) })
 	}
 	s.tick()
@@ -164,8 +164,27 @@ func (s *shop) grant() {
 	s.change(&quota.BalanceChange{Grant: g})
 }
 
+// proposer returns the dates of a node whose clock has this error.
+func (s *shop) proposer(skew int64) quota.Proposer {
+	read := func(key []byte) ([]byte, error) { return s.log.Get(key), nil }
+	return must(quota.NewProposer(read, s.level, s.now+skew, false))
+}
+
+// dated completes a change of the balance, as a node would.
+func (s *shop) dated(c *quota.BalanceChange) *quota.BalanceChange {
+	b := cmp.Or(s.record(s.log.last(), credits).Balance, &quota.Balance{Name: creditsName})
+	s.proposer(oneOf(s.world, s.nodes...).skew).DateBalance(c, b)
+	return c
+}
+
+// commitChange changes the balance without any fault of the network.
+func (s *shop) commitChange(c *quota.BalanceChange) {
+	s.dated(c)
+	s.commit(func(rules *quota.Rules) { rules.ChangeBalance(c, simRoom) })
+}
+
 func (s *shop) change(c *quota.BalanceChange) {
-	c.Name, c.Dates = creditsName, s.refill.Dates(s.now)
+	s.dated(c)
 	s.propose(func(rules *quota.Rules) {
 		if rules.ChangeBalance(c, simRoom) == quota.Done && c.Grant != nil {
 			s.granted[c.Grant.Reference] = c.Grant.Amount
@@ -203,14 +222,20 @@ func (c *call) has(id quota.ID) bool {
 }
 
 func (s *shop) openHold(c *call) {
-	h := &quota.Hold{At: s.book().Time, ExpiryCost: pick(s.one(2), c.hold, 0)}
+	var parts []allowance.Request
 	for _, p := range c.parts {
-		it := quota.Item{Quota: p.Charge.Quota, Limit: p.Charge.Rule.Limit, Need: p.Charge.Cost, Refill: s.refill.Dates(s.now)}
-		if it.Quota == yearly {
-			it.Dates = quota.DatesOf(yearly, h.At)
-		}
-		h.Parts = append(h.Parts, quota.HoldPart{Item: it})
+		parts = append(parts, p.Request)
 	}
+	var h *quota.Hold
+	outcome := rule.Undecided
+	if n := oneOf(s.world, s.nodes...); n.process != nil {
+		h, outcome = n.NewHold(s.clock(n), parts)
+	}
+	if outcome == rule.Undecided {
+		c.state = ended
+		return
+	}
+	h.ExpiryCost = pick(s.one(2), c.hold, 0)
 	if s.ticks%3 == 0 && len(h.Parts) > 0 {
 		c.price = h.Parts[0].Item.Need
 		h.Parts[0].Least = c.price
@@ -221,6 +246,10 @@ func (s *shop) openHold(c *call) {
 
 func (s *shop) changeHold(c *call, change *quota.HoldChange) {
 	change.ID, change.Organization = c.id, "seller"
+	if change.Open == nil {
+		h := decoded[quota.Hold](s.log, s.log.last(), quota.HoldKey(c.id))
+		succeed(s.proposer(oneOf(s.world, s.nodes...).skew).DateHold(change, h))
+	}
 	s.propose(func(rules *quota.Rules) {
 		if change.Open != nil && c.state == ended { // no proposal is late by the hour for which a hold is remembered
 			return

@@ -85,14 +85,15 @@ func (s *shop) checkEntry() {
 	s.checkLeases()
 }
 
-// noteRefills notes one refill for each period that the history names. One entry of the log can bring two.
+// noteRefills notes one refill for each period that the history names. One entry of the log can bring several. Those of idle
+// periods share a grant, whose amount the schedules of quiet clusters check.
 func (s *shop) noteRefills() {
 	for _, key := range s.log.keys(s.log.last()) {
 		if key[0] != quota.EntryPrefix {
 			continue
 		}
 		if e := decoded[quota.Entry](s.log, s.log.last(), []byte(key)); e.Kind == quota.EntryRefilled {
-			s.granted[fmt.Sprint("period ", s.refill.Dates(e.Grant.ExpiresAt-1).From)] = s.refill.Amount
+			s.granted[fmt.Sprint("period ", s.refill.Dates(e.Grant.ExpiresAt-1).From)] = pick(e.Grant.ExpiresAt <= e.At && s.level >= quota.DatesLevel, e.Amount, s.refill.Amount)
 		}
 	}
 }

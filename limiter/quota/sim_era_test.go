@@ -15,7 +15,7 @@ type ending struct {
 
 func runEras(w *world) {
 	s := &ending{seller: &seller{shop: newShop(w)}, amount: oneOf[int64](w, 10_000, 100_000)}
-	w.level, w.wild, w.wildLeader, w.fooled = quota.ErasLevel, false, false, false
+	w.level, w.wild, w.wildLeader, w.fooled = max(w.highestLevel(), quota.ErasLevel), false, false, false
 	w.onPoll, w.onCommit = append(w.onPoll, s.poll), append(w.onCommit, s.noteEnd)
 	s.openGrants()
 	for callEvery := 1 + w.IntN(12); w.now < s.at+80*tickMillis; s.step() {
@@ -54,22 +54,17 @@ func (s *ending) openGrants() {
 	s.now = s.at - 60*tickMillis
 	s.refill = pick(s.one(2), hourly, quota.Refill{})
 	s.revokes = s.refill.Amount == 0 && s.one(2)
-	s.commit(func(rules *quota.Rules) {
-		rules.ChangeBalance(&quota.BalanceChange{Name: creditsName, Create: true, Refill: &s.refill, Dates: s.refill.Dates(s.now)}, simRoom)
-		if s.refill.Amount == 0 {
-			first := &quota.NewGrant{Reference: "first", Amount: s.amount, ExpiresAt: pick(s.revokes, 0, s.at)}
-			rules.ChangeBalance(&quota.BalanceChange{Name: creditsName, Grant: first}, simRoom)
-		}
-		if s.one(2) {
-			rules.ChangeBalance(&quota.BalanceChange{Name: creditsName, Grant: &quota.NewGrant{Reference: "second", Amount: s.amount}}, simRoom)
-		}
-	})
+	s.commitChange(&quota.BalanceChange{Create: true, Refill: &s.refill})
+	if s.refill.Amount == 0 {
+		s.commitChange(&quota.BalanceChange{Grant: &quota.NewGrant{Reference: "first", Amount: s.amount, ExpiresAt: pick(s.revokes, 0, s.at)}})
+	}
+	if s.one(2) {
+		s.commitChange(&quota.BalanceChange{Grant: &quota.NewGrant{Reference: "second", Amount: s.amount}})
+	}
 }
 
 func (s *ending) revoke() {
-	s.commit(func(rules *quota.Rules) {
-		rules.ChangeBalance(&quota.BalanceChange{Name: creditsName, Revoke: new(quota.GrantIDOf(credits, "first"))}, simRoom)
-	})
+	s.commitChange(&quota.BalanceChange{Revoke: new(quota.GrantIDOf(credits, "first"))})
 	s.endedWith = s.log.last()
 }
 

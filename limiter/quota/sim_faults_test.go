@@ -138,8 +138,10 @@ func (w *world) highestLevel() uint64 {
 		return quota.PeriodEndLevel
 	case 9:
 		return quota.WholeCostLevel
+	case 1:
+		return quota.ErasLevel
 	}
-	return quota.ErasLevel
+	return quota.NewestLevel
 }
 
 func (w *world) addSubject(tenant string) *subject {

@@ -49,8 +49,8 @@ func (s *seller) balance() *quota.Balance { return s.record(s.log.last(), credit
 
 // open creates the balance, sometimes with so many grants that further ones are pooled.
 func (s *seller) open() {
+	s.commitChange(&quota.BalanceChange{Create: true, LowAt: new(int64)})
 	s.commit(func(rules *quota.Rules) {
-		rules.ChangeBalance(&quota.BalanceChange{Name: creditsName, Create: true, LowAt: new(int64)}, simRoom)
 		if s.deposit > 0 {
 			s.payment("deposit", s.deposit)(rules)
 		}
@@ -61,8 +61,8 @@ func (s *seller) open() {
 }
 
 func (s *seller) payment(reference string, amount int64) func(*quota.Rules) {
+	c := s.dated(&quota.BalanceChange{Grant: &quota.NewGrant{Reference: reference, Amount: amount}})
 	return func(rules *quota.Rules) {
-		c := &quota.BalanceChange{Name: creditsName, Grant: &quota.NewGrant{Reference: reference, Amount: amount}}
 		outcome := rules.ChangeBalance(c, simRoom)
 		s.check(outcome == pick(s.paid[reference] == 0, quota.Done, quota.Repeated), "a payment of %d gets %q", amount, outcome)
 		s.paid[reference] = amount

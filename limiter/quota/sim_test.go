@@ -110,6 +110,7 @@ func TestSimulator_Schedules(t *testing.T) {
 	t.Run("terms", func(t *testing.T) { playSchedules(t, runTerms, *schedules/8) })
 	t.Run("eras", func(t *testing.T) { playSchedules(t, runEras, max(*schedules/8, 40)) })
 	t.Run("ends", func(t *testing.T) { playSchedules(t, runEnd, max(*schedules/4, 100)) })
+	t.Run("quiet", func(t *testing.T) { playSchedules(t, runQuiet, max(*schedules, 200)) })
 }
 
 // In this schedule, other requests' costs take the units of an advance, whose own cost comes after the window's end.
@@ -148,6 +149,7 @@ func TestSimulator_NeedsEverySafeguard_Long(t *testing.T) {
 	for off := quota.Safeguards(1); off < quota.EndOfSafeguards; off++ {
 		shop := pick(off >= quota.ReferenceOnce, runShop, pick(off >= quota.EndedWindowPays, runEnd, nil))
 		shop = pick(off == quota.RunningKeepsEra, runEras, shop)
+		shop = pick(off >= quota.IdleRefillsPay, runQuiet, shop)
 		seed, broken := search(20_000, shop, off)
 		if t.Logf("-without %d -seed %d: %s", off, seed, broken); broken == "" {
 			t.Errorf("no schedule needs the safeguard with the number %d", off)

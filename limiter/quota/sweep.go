@@ -15,6 +15,8 @@ type Sweep struct {
 	// need LossesLevel.
 	Lost   []ID     `cbor:"6,keyasint,omitempty"`
 	Booked []uint64 `cbor:"7,keyasint,omitempty"`
+	// Dates are as in a HoldChange, for all Holds.
+	Dates []Item `cbor:"140,keyasint,omitempty"`
 }
 
 // Len returns the number of things that the command names.
@@ -25,7 +27,7 @@ func (c *Sweep) Len() int {
 // Sweep applies the command. If it returns ErrInvalid, it has changed nothing.
 func (s *Rules) Sweep(c *Sweep) error {
 	tooNew := len(c.Lost)+len(c.Booked) > 0 && s.level < LossesLevel
-	if c.Len() > MaxItems || c.Margin < 0 || tooNew {
+	if c.Len() > MaxItems || len(c.Dates) > MaxItems || c.Margin < 0 || tooNew {
 		return ErrInvalid
 	}
 	s.book.next() // the counter tells which of two nodes' views is newer
@@ -34,7 +36,7 @@ func (s *Rules) Sweep(c *Sweep) error {
 	}
 	for _, id := range c.Holds {
 		if s.written <= maxWritten && len(s.losses) < MaxLosses { // the other holds stay due, and wait for a later Sweep
-			s.sweepHold(id, c.Margin)
+			s.sweepHold(id, c.Margin, c.Dates)
 		}
 	}
 	s.sweepLosses(c)

@@ -129,8 +129,7 @@ func (s *Rules) openWindowless(id ID, refill *RefillDates) *Record {
 	if r.Balance != nil {
 		r.Balance.Account.InOrder = s.keepsTerms()
 		r.Balance.ReservesByEra = s.level >= AdvancesLevel
-		r.Balance.Account.Expire(s.book.Time)
-		s.refill(id, r.Balance, refill)
+		s.refill(id, r.Balance, refill, r.awaitsCosts())
 	}
 	return r
 }

@@ -142,6 +142,9 @@ const (
 	Level13 = 13
 
 	// Level14 is the level of 0.14.0.
+	//   - The refills of idle periods pay a balance's debt and its late costs.
+	//   - Holds and changes of balances wait for a refill that is due, and for the log's time after an outage.
+	//   - A settlement and an expiry bring the present dates of the hold's quotas and balances.
 	Level14 = 14
 )
 

@@ -23,6 +23,8 @@ func TestLevels_OfTheLimiterAgree(t *testing.T) {
 		{"WholeCostLevel", quota.WholeCostLevel, Level10},
 		{"ErasLevel", quota.ErasLevel, Level11},
 		{"TakenFromLevel", quota.TakenFromLevel, Level12},
+		{"DatesLevel", quota.DatesLevel, Level14},
+		{"NewestLevel, at which the simulators run,", quota.NewestLevel, Level},
 	} {
 		if tt.got != tt.want {
 			t.Errorf("quota.%s is %d, want %d", tt.name, tt.got, tt.want)

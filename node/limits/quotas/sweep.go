@@ -74,10 +74,22 @@ func (p *Pruner) Sweep(ctx context.Context, lapses []quota.Lapse) (more bool, er
 	for i := 0; i < len(prefixes) && err == nil && !more; i++ {
 		err = p.View.EachQuota(prefixes[i], nil, visit)
 	}
-	if err == nil && c.Len() > 0 {
+	if err != nil || c.Len() == 0 {
+		return more, err
+	}
+	proposer, err := p.proposer()
+	if err == nil {
+		err = proposer.DateSweep(&c)
+	}
+	if err == nil {
 		err = p.commit(ctx, state.SweepBalances{Sweep: quota.Encode(c)})
 	}
 	return more, err
+}
+
+// proposer returns the dates for a command. If they turn out to be wrong, the next sweep or pass repeats the command.
+func (p *Pruner) proposer() (quota.Proposer, error) {
+	return quota.NewProposer(p.View.Quota, p.View.Level(), p.Clock().UnixMilli(), false)
 }
 
 // BalancePage is like Page, for the list of balances and for their entries. It deletes a balance if its key or organization has been
@@ -138,10 +150,15 @@ func (p *Pruner) keepUp(ctx context.Context, name *quota.BalanceName) error {
 			return err
 		}
 	}
-	c := r.Balance.Upkeep(calendar.Billing(cmp.Or(owner, new(state.Owner)).Billing), p.Clock().UnixMilli())
+	proposer, err := p.proposer()
+	if err != nil {
+		return err
+	}
+	c := r.Balance.Upkeep(calendar.Billing(cmp.Or(owner, new(state.Owner)).Billing), proposer.At)
 	if c == nil {
 		return nil
 	}
+	proposer.DateBalance(c, r.Balance)
 	err = p.commit(ctx, state.ChangeBalance{Actor: state.Actor{Operator: true}, Change: quota.Encode(c)})
 	if errors.As(err, new(*state.Refusal)) {
 		return nil // the balance has just changed, and the next pass sees that

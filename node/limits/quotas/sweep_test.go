@@ -165,3 +165,30 @@ func TestPruner_KeepsIdleBalancesUpToDate(t *testing.T) {
 		t.Errorf("after %d commands: %+v and %+v", commands, a, b)
 	}
 }
+
+// The hold was taken from bought credits, after the day's refill was used up.
+func TestPruner_BringsTheRefillBeforeAHoldExpires(t *testing.T) {
+	t.Parallel()
+	f := fsmtest.Fresh(t)
+	f.Must(state.RaiseLevel{Level: state.Level14})
+	f.Register("a")
+	name := quota.BalanceName{Organization: "org_a", Policy: "credits", By: quota.ByOrganization}
+	daily := quota.Refill{Amount: 50, Window: int64(calendar.Day)}
+	f.Now = daily.Dates(f.Now).Until + time.Hour.Milliseconds()
+	f.ChangeBalance(quota.BalanceChange{Name: name, Create: true, NewRefill: new(quota.Balance).PlanRefill(daily, "", f.Now)})
+	f.ChangeBalance(quota.BalanceChange{Name: name, Grant: &quota.NewGrant{Reference: "refund", Amount: -50}})
+	f.ChangeBalance(quota.BalanceChange{Name: name, Grant: &quota.NewGrant{Reference: "paid", Amount: 100}})
+	hold := f.OpenHold(name, 30)
+	f.Now = daily.Dates(f.Now).Until
+	f.Must(state.Horizon{Until: f.Now + 5000})
+	f.Must(state.SweepBalances{Sweep: quota.Encode(quota.Sweep{Holds: []quota.HoldID{hold}})}) // without dates, it must change nothing
+
+	p := quotas.Pruner{
+		View: f.View, Clock: func() time.Time { return time.UnixMilli(f.Now) },
+		Propose: func(_ context.Context, _ [16]byte, c state.Command) (state.Result, error) { return f.Must(c), nil },
+	}
+	fsmtest.Get[bool](t)(p.Sweep(t.Context(), nil))
+	if open := f.Quota(name.ID()).Balance.Account.Open(); len(open) != 2 || open[0].Left != 20 || open[1].Left != 100 {
+		t.Errorf("got the grants %+v, want 20 of the refill, and the whole purchase", open)
+	}
+}
