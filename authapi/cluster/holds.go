@@ -29,6 +29,14 @@ type abandonedHold struct {
 	claim      *state.Idempotency // nil for none
 }
 
+// NameHold makes a claim name the hold that it is about to open, so that a retry can get that hold. claim may be nil. Below level
+// 14 it does nothing, because a node of 0.13.0 would release the hold even after such a retry.
+func NameHold(claim *state.Idempotency, id quota.HoldID, level uint64) {
+	if claim != nil && level >= state.Level14 {
+		claim.Hold = id[:]
+	}
+}
+
 // OpenHold is Propose for a change that opens a hold. If the outcome stays unknown, the client never learns the hold's ID, and
 // could not end the hold. So [Client.ReleaseAbandoned] ends it, and the error is a state.ErrUnavailable.
 // claim may be nil; see [state.ChangeHold].
@@ -39,6 +47,9 @@ func (c *Client) OpenHold(ctx context.Context, change quota.HoldChange, claim *s
 	}
 	if !errors.Is(err, state.ErrUnknown) {
 		return result, err
+	}
+	if claim != nil {
+		claim = new(*claim) // the call's next attempt names another hold
 	}
 	select {
 	case c.abandoned <- &abandonedHold{quota.HoldChange{ID: change.ID, Organization: change.Organization}, claim}:
@@ -60,7 +71,7 @@ func (c *Client) ReleaseAbandoned(ctx context.Context) {
 	}
 }
 
-// release retries a settlement until the log has decided it, or ctx ends. A refusal means that no such hold is open.
+// release retries a settlement until the log has decided it, or ctx ends. A refusal means that there is nothing to release.
 func (c *Client) release(ctx context.Context, hold *abandonedHold) {
 	for {
 		err := c.tryRelease(ctx, hold)
@@ -86,10 +97,14 @@ func (c *Client) tryRelease(ctx context.Context, hold *abandonedHold) error {
 	if _, err := c.changeHold(ctx, empty); err != nil {
 		return err
 	}
-	if _, err := c.changeHold(ctx, hold.settlement); err != nil || hold.claim == nil {
-		return err
+	// The key is freed first, so that a retry opens another hold. If a retry has got this one, the log refuses, and the hold stays.
+	if hold.claim != nil {
+		_, err := c.Propose(ctx, state.EndClaim{Answer: *hold.claim})
+		if err != nil && !RefusedWith(err, state.CodeNotFound) {
+			return err
+		}
 	}
-	_, err := c.Propose(ctx, state.EndClaim{Answer: *hold.claim}) // so that a retry can open another hold
+	_, err := c.changeHold(ctx, hold.settlement)
 	return err
 }
 

@@ -38,6 +38,7 @@ func (q *Check) hold(c *Call, service *credential.Entry) *policy.Hold {
 		ctx, cancel := c.Context()
 		defer cancel()
 		change := quota.HoldChange{ID: id, Organization: organization, Open: h, TTL: q.HoldFor.Milliseconds()}
+		cluster.NameHold(q.Claim, id, c.Level())
 		result, err := c.edge.cluster.OpenHold(ctx, change, q.Claim)
 		if cluster.RefusedWith(err, string(quota.NoRoom)) { // a verdict, because an error would pass a service that fails open
 			return false, web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceeded",

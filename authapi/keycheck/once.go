@@ -4,6 +4,8 @@ import (
 	"errors"
 
 	"sluice/authapi/edge"
+	"sluice/authapi/edge/idempotency"
+	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
 
@@ -30,9 +32,17 @@ func (s *Service) answerOnce(c *edge.Call, x *exchange, answer answerFunc) error
 	case len(x.checks) > 1: // each hold is a command of its own
 		err = s.Idempotency.Do(c, s.Cluster, x.Body, run)
 	default: // a customer who is over a limit must not cause writes
-		err = s.Idempotency.DoInCommand(c, s.Cluster, x.Body, func(claim *state.Idempotency) error {
-			x.checks[0].Claim = claim
-			return run()
+		q := &x.checks[0]
+		err = s.Idempotency.DoHold(c, s.Cluster, x.Body, idempotency.Hold{
+			Open: func(claim *state.Idempotency) error {
+				q.Claim = claim
+				return run()
+			},
+			Show: func(id quota.HoldID, _ int64) error {
+				q.Claim, q.DryRun, q.opened = nil, true, quota.FormatHoldID(id)
+				x.out = x.out[:0] // it may have this call's refusal
+				return run()
+			},
 		})
 	}
 	if errors.Is(err, errNoneValid) {

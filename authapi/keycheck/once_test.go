@@ -113,6 +113,13 @@ func (s *holdShop) hold(once string, units int, code string) apitest.Answer {
 	return a
 }
 
+func (s *holdShop) wantReplay(a apitest.Answer) {
+	s.T.Helper()
+	if a.Header.Get("Idempotency-Replayed") != "true" || !strings.Contains(a.Body, `"hold_id":"hld_`) {
+		s.T.Errorf("got %s, want the hold of the first call", a.Body)
+	}
+}
+
 func TestKeyVerify_ARefusedHoldWritesNothingForItsKey(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
@@ -183,7 +190,7 @@ func TestKeyVerify_OfTwoRunningCallsOneHolds(t *testing.T) {
 	otherNode := s.failHold("a", 300, state.ErrUnavailable)
 	s.Cluster.SetUnavailable(nil)
 	s.Cluster.BeforeNext(state.TypeChangeHold, otherNode)
-	s.hold("a", 300, "idempotency_key_in_use")
+	s.wantReplay(s.hold("a", 300, "valid"))
 	if held, next := s.Statement(s.balance).Held, s.hold("b", 1, "valid").Body; held != 300 || !strings.Contains(next, `"limit":4,"remaining":3`) {
 		t.Errorf("%d are held, and the next call got %s; want 300, and a rate that only the next call has spent", held, next)
 	}
@@ -237,5 +244,5 @@ func TestKeyVerify_ARefusalWaitsForTheFirstCall(t *testing.T) {
 		s.hold("", 1, "valid")
 	}
 	s.Cluster.OnCatchUp = sync.OnceFunc(otherNode)
-	s.hold("a", 300, "idempotency_key_in_use")
+	s.wantReplay(s.hold("a", 300, "valid"))
 }

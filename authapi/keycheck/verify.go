@@ -89,6 +89,7 @@ type check struct {
 	edge.Check
 	key     credential.Buffer // holds the Credential of a cached API key
 	verdict verdict           // set only in a batch
+	opened  string            // the ID of the hold that an earlier attempt has opened; the check is then a dry run
 }
 
 // prepare fills q from what was sent, and returns the mistakes in that.
@@ -384,9 +385,13 @@ func (s *Service) decide(c *edge.Call, q *check) (v verdict, err error) {
 		}
 	}
 	standing, err := c.OnBehalf(&q.Check)
+	if q.opened != "" && q.Credential != nil && overLimit(err) { // the limits have admitted the earlier attempt, and that counts
+		standing.Exceeded, standing.RetryAfter, err = "", 0, nil
+		clear(standing.Violated[:])
+	}
 	switch bad, refused := errors.AsType[*web.Problem](err); {
 	case err == nil:
-		v.code, v.holdID = codeValid, q.HoldID
+		v.code, v.holdID = codeValid, cmp.Or(q.opened, q.HoldID)
 	case refused:
 		v.code, v.detail, v.reason = bad.Code, bad.Detail, bad.Reason
 	case errors.Is(err, policy.ErrRefused) && q.Credential == nil:
@@ -405,4 +410,12 @@ func (s *Service) decide(c *edge.Call, q *check) (v verdict, err error) {
 	}
 	v.standing = standing
 	return v, nil
+}
+
+// overLimit reports whether err is the refusal of a limit, a balance or slots.
+func overLimit(err error) bool {
+	if bad, ok := errors.AsType[*web.Problem](err); ok {
+		return bad.Policy != ""
+	}
+	return errors.Is(err, policy.ErrRefused)
 }

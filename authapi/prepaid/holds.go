@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
+	"sluice/authapi/edge/idempotency"
 	"sluice/authapi/organization"
 	"sluice/authapi/policy"
 	"sluice/authapi/usage/meter"
@@ -48,7 +49,10 @@ func (s *Service) handleHold(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	return s.Idempotency.DoInCommand(c, s.Cluster, body, func(claim *state.Idempotency) error { return s.answerHold(c, b, claim) })
+	return s.Idempotency.DoHold(c, s.Cluster, body, idempotency.Hold{
+		Open: func(claim *state.Idempotency) error { return s.answerHold(c, b, claim) },
+		Show: func(id quota.HoldID, expiresAt int64) error { return answer(c, openHold(id, expiresAt), true, nil) },
+	})
 }
 
 // answerHold opens the hold that a request describes. claim may be nil.
@@ -94,6 +98,7 @@ func (s *Service) hold(ctx context.Context, name quota.BalanceName, amount, ttl,
 	var random [16]byte
 	rand.Read(random[:])
 	change := quota.HoldChange{ID: quota.NewHoldID(name.Organization, random), Organization: name.Organization, TTL: ttl}
+	cluster.NameHold(claim, change.ID, s.State.Level())
 	var result state.Result
 	var failure error
 	open := func(h *quota.Hold) (bool, error) {

@@ -20,10 +20,16 @@ type shop struct {
 }
 
 func openShop(t *testing.T, by authapi.Dimension, resources ...string) *shop {
-	s := &shop{API: apitest.StartAccounts(t, func(c *authapi.Config) {
-		apitest.UseLog(t, c)
+	return openShopWith(t, func(c *authapi.Config) {
 		c.ScopeResources = resources
 		c.Limit.Policies = []authapi.Policy{apitest.Balance("credits", by), apitest.Balance("jobs", policy.ByCheck)}
+	})
+}
+
+func openShopWith(t *testing.T, configure func(*authapi.Config)) *shop {
+	s := &shop{API: apitest.StartAccounts(t, func(c *authapi.Config) {
+		apitest.UseLog(t, c)
+		configure(c)
 	})}
 	s.ada = s.Register()
 	s.backend = s.key(object{"scopes": []string{"balances:*", "tokens:introspect"}})

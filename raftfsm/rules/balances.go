@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"fmt"
 	"strconv"
 
 	"sluice/limiter/quota"
@@ -96,6 +97,25 @@ func changeHold(b *batch.Batch, c state.ChangeHold) (result state.Result) {
 		storeClaim(b, *c.Claim)
 	}
 	return result
+}
+
+// openHoldOf returns the organization of a hold, or "" if no such hold is open.
+func openHoldOf(b *batch.Batch, id quota.HoldID) string {
+	h, err := quota.Decode[quota.Hold](quotaStore{b}.Get(quota.HoldKey(id)))
+	if err != nil {
+		b.Fail(fmt.Errorf("decode state: hold: %w", err))
+	}
+	if err != nil || h.End != quota.Done {
+		return ""
+	}
+	return h.Organization
+}
+
+// releaseHold ends a hold without a cost, if it is open.
+func releaseHold(b *batch.Batch, id quota.HoldID) {
+	if org := openHoldOf(b, id); org != "" {
+		withQuotas(b, func(rules *quota.Rules) { rules.ChangeHold(&quota.HoldChange{ID: id, Organization: org}, 0) })
+	}
 }
 
 // sweepBalances applies the command of that name.

@@ -3,6 +3,7 @@ package rules
 import (
 	"bytes"
 
+	"sluice/limiter/quota"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/rules/storage"
@@ -42,8 +43,20 @@ func storeClaim(b *batch.Batch, claim state.Idempotency) bool {
 func endClaim(b *batch.Batch, c state.EndClaim) state.Result {
 	scope, frees := string(c.Answer.Scope), c.Answer.Status == 0
 	claim := batch.Load[state.Idempotency](b, record.Idempotency.Key(scope))
-	if claim == nil || claim.Status != 0 || frees && !bytes.Equal(claim.SealedBody, c.Answer.SealedBody) {
+	if claim == nil || !bytes.Equal(claim.Hold, c.Answer.Hold) {
 		return batch.Refuse(state.CodeNotFound)
+	}
+	namesHold := len(claim.Hold) == len(quota.HoldID{})
+	switch {
+	case namesHold && frees && claim.Status != 0:
+		return batch.Refuse(state.CodeConflict)
+	case claim.Status != 0, frees && !bytes.Equal(claim.SealedBody, c.Answer.SealedBody):
+		return batch.Refuse(state.CodeNotFound)
+	case !namesHold:
+	case frees: // in the same command, so that a retry finds the units free, and no crash leaves a hold that charges on expiry
+		releaseHold(b, quota.HoldID(claim.Hold))
+	case openHoldOf(b, quota.HoldID(claim.Hold)) == "":
+		return batch.Refuse(state.CodeNotFound) // the work for an ended hold would go unbilled
 	}
 	b.Delete(record.Idempotency.Key(scope))
 	b.Delete(record.IdempotencyAge.Timed(claim.CreatedAt, scope))

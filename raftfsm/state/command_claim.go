@@ -7,6 +7,9 @@ type ClaimRequest struct {
 }
 
 // EndClaim replaces a claim by the request's answer. If Answer is the claim itself, it frees the key. Refused with CodeNotFound.
+//
+// If the claim names a hold, Answer must name it too. An answer is then stored only while the hold is open, and freeing the key
+// releases the hold. Freeing is refused with CodeConflict if the hold has an answer, because a client may have it.
 type EndClaim struct {
 	Answer Idempotency `cbor:"1,keyasint"`
 }

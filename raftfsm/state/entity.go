@@ -311,6 +311,8 @@ type Idempotency struct {
 	CreatedAt   int64  `cbor:"5,keyasint"`
 	// OrganizationID is the caller's, or "". The record takes room of its tenant.
 	OrganizationID string `cbor:"80,keyasint,omitempty" level:"6"`
+	// Hold is the quota.HoldID of the hold that the request has opened, or nil. See [EndClaim].
+	Hold []byte `cbor:"140,keyasint,omitempty" level:"14"`
 }
 
 // NodeInfo is what the cluster knows of a node beside its Raft address. Members find each other through it.

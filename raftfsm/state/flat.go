@@ -410,6 +410,8 @@ func (i *Idempotency) read(r *flatReader, field uint64) {
 		i.CreatedAt = r.int()
 	case 80:
 		i.OrganizationID = r.string()
+	case 140:
+		i.Hold = r.bytes()
 	default:
 		r.failed = true
 	}

@@ -145,6 +145,7 @@ const (
 	//   - The refills of idle periods pay a balance's debt and its late costs.
 	//   - Holds and changes of balances wait for a refill that is due, and for the log's time after an outage.
 	//   - A settlement and an expiry bring the present dates of the hold's quotas and balances.
+	//   - A claim names its hold, so that a retry can complete it. Freeing the claim releases the hold.
 	Level14 = 14
 )
 

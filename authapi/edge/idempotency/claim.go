@@ -62,71 +62,26 @@ func (s *Store) Do(c *edge.Call, log *cluster.Client, body []byte, handle func()
 		endClaim(log, claim)
 		return err
 	}
-	once.storeResponse(log)
+	once.storeResponse(log, claim)
 	return nil
-}
-
-// DoInCommand is Do for an effect that is one command, which stores the claim if it succeeds. So a request without an effect writes
-// nothing for its key. handle gets the claim, or nil if the command must have none.
-func (s *Store) DoInCommand(c *edge.Call, log *cluster.Client, body []byte, handle func(claim *state.Idempotency) error) error {
-	index, ok := s.state.(cluster.AnswerIndex)
-	if !ok || len(c.Header.Values(header.IdempotencyKey)) == 0 || s.state.Level() < state.Level13 {
-		return s.Do(c, log, body, func() error { return handle(nil) })
-	}
-	once, err := s.begin(c, func() ([]byte, error) { return body, nil })
-	if err != nil {
-		return err
-	}
-	defer once.End()
-	claim, err := once.Record(0, nil)
-	if err != nil {
-		return err
-	}
-	var failure error
-	switch stored, err := index.Answer(claim.Scope); {
-	case err != nil:
-		return err
-	case stored == nil:
-		failure = handle(claim)
-	case stored.Status == 0:
-		failure = errIdempotencyInFlight
-	default:
-		return once.repeat(stored)
-	}
-	if failure == nil {
-		once.storeResponse(log)
-		return nil
-	}
-	return once.afterFailure(log, index, claim, failure)
-}
-
-// afterFailure returns failure, unless the request turns out to be a repetition. This node may not have known that, because another node
-// has only just served the first request.
-func (o *Once) afterFailure(log *cluster.Client, index cluster.AnswerIndex, claim *state.Idempotency, failure error) error {
-	if willBeRetried := errors.Is(failure, state.ErrUnavailable) || errors.Is(failure, state.ErrUnknown); !willBeRetried {
-		if err := log.CatchUpQuietly(); err != nil {
-			return err
-		}
-	}
-	switch stored, err := index.Answer(claim.Scope); {
-	case err != nil:
-		return err
-	case stored == nil:
-	case bytes.Equal(stored.SealedBody, claim.SealedBody):
-		endClaim(log, claim)
-	default:
-		return o.repeat(stored)
-	}
-	return failure
 }
 
 // storeResponse ends the claim with the response that the call has written. The effect has happened, so the client gets its response
 // even if that cannot be stored.
-func (o *Once) storeResponse(log *cluster.Client) {
-	written := &o.call.HTTP.Response
-	if response, err := o.Record(written.StatusCode(), json.RawMessage(written.Body())); err == nil {
+func (o *Once) storeResponse(log *cluster.Client, claim *state.Idempotency) {
+	if response, err := o.recordWritten(claim); err == nil {
 		endClaim(log, response)
 	}
+}
+
+// recordWritten returns the response that the call has written, as the end of a claim.
+func (o *Once) recordWritten(claim *state.Idempotency) (*state.Idempotency, error) {
+	written := &o.call.HTTP.Response
+	response, err := o.Record(written.StatusCode(), json.RawMessage(written.Body()))
+	if err == nil {
+		response.Hold = claim.Hold
+	}
+	return response, err
 }
 
 // repeat responds to a request whose key was claimed before.

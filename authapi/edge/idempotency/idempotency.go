@@ -1,7 +1,7 @@
 // Package idempotency lets a client repeat a request without repeating its effect, by the header Idempotency-Key.
 //
 // A handler calls [Store.Begin] and defers [Once.End]. It puts the result of [Once.Record] into its command, and
-// replies with [Once.Respond]. If the effect is not a command, the handler calls [Store.Do] instead.
+// replies with [Once.Respond]. If the effect is not a command, the handler calls [Store.Do] instead, and for a hold [Store.DoHold].
 //
 // The response is stored by the same command as the change, so every node can replay it, and there is never a change
 // without its response. A key counts only for the caller that sent it.
@@ -190,7 +190,7 @@ func (o *Once) Respond(res state.Result, status int, response any) error {
 		return err
 	}
 	o.call.WriteBody(res.Replay.Status, body)
-	o.call.HTTP.Response.Header.Set("Idempotency-Replayed", "true")
+	o.markReplayed()
 	return nil
 }
 
@@ -200,9 +200,11 @@ func (o *Once) Replay(stored *state.Idempotency, response any) error {
 	if err != nil {
 		return err
 	}
-	o.call.HTTP.Response.Header.Set("Idempotency-Replayed", "true")
+	o.markReplayed()
 	return json.Unmarshal(body, response)
 }
+
+func (o *Once) markReplayed() { o.call.HTTP.Response.Header.Set("Idempotency-Replayed", "true") }
 
 // FirstResponse returns the body that the first request got.
 func (o *Once) FirstResponse(stored *state.Idempotency) ([]byte, error) {
