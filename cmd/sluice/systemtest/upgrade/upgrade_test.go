@@ -268,22 +268,23 @@ func (d *level7Data) check(t *testing.T, c *harness.Cluster) {
 }
 
 // embedNodes restarts a node inside the test's process, so that the test can propose commands.
-func embedNodes(t *testing.T, c *harness.Cluster, number int) *node.Node {
+func embedNodes(t *testing.T, c *harness.Cluster, number int, options ...node.Option) *node.Node {
 	t.Helper()
 	c.End(t, number)
-	n := openNode(t, c, number)
+	n := openNode(t, c, number, options...)
 	c.WaitReadyz(t, number, harness.ReadyWithin)
 	return n
 }
 
 // openNode starts a stopped node inside the test's process, and does not wait until it is ready.
-func openNode(t *testing.T, c *harness.Cluster, number int) *node.Node {
+func openNode(t *testing.T, c *harness.Cluster, number int, options ...node.Option) *node.Node {
 	t.Helper()
 	cfg, err := node.LoadConfig(c.ConfigFile(number), c.Cmd.Env)
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := node.Open(t.Context(), cfg, node.WithLogger(node.NewLogger(cfg.Log, t.Output())), node.WithFatal(func(err error) { t.Error(err) }))
+	options = append(options, node.WithLogger(node.NewLogger(cfg.Log, t.Output())), node.WithFatal(func(err error) { t.Error(err) }))
+	n, err := node.Open(t.Context(), cfg, options...)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -51,8 +51,14 @@ type MovableClock struct {
 // no other test's cluster runs beside the compiler.
 func BuildMovableClock(t *testing.T) *MovableClock {
 	t.Helper()
+	return BuildMovableClockFrom(t, Repository)
+}
+
+// BuildMovableClockFrom is BuildMovableClock for other sources, such as those of [SourcesOf].
+func BuildMovableClockFrom(t *testing.T, sources string) *MovableClock {
+	t.Helper()
 	const source, call = "cmd/sluice/internal/nodecli/nodecli.go", "node.Open(ctx, cfg, "
-	before, after, found := strings.Cut(RepositoryFile(t, source), call)
+	before, after, found := strings.Cut(string(ReadFile(t, filepath.Join(sources, source))), call)
 	if !found {
 		t.Fatalf("%s no longer has %q", source, call)
 	}
@@ -61,7 +67,9 @@ func BuildMovableClock(t *testing.T) *MovableClock {
 	WriteExample(t, dir+"/open.go", before+call+"movableClock(), "+after)
 	WriteExample(t, dir+"/clock.go", clockSource)
 	WriteExample(t, dir+"/overlay.json", fmt.Sprintf(`{"Replace":{%q:%q,%q:%q}}`, source, dir+"/open.go", filepath.Dir(source)+"/movable.go", dir+"/clock.go"))
-	GoBuild(t, ".", "-overlay", dir+"/overlay.json", "-o", k.Program, "./cmd/sluice")
+	if err := sluicetest.Compile(t.Context(), sources, "-buildvcs=false", "-overlay", dir+"/overlay.json", "-o", k.Program, "./cmd/sluice"); err != nil {
+		t.Fatal(err)
+	}
 	return k
 }
 
