@@ -19,7 +19,22 @@ func (p *plan) buildRows() (rows []row) {
 			Name: "two builds, " + load.name, referenceName: "earlier", reference: threeNodesOf(p.earlier, load.path), subject: threeNodesOf(p.sluice, load.path),
 		})
 	}
+	for _, sold := range []struct{ name, limits string }{{"quota", ownerQuota}, {"balance", ownerBalance}} {
+		rows = append(rows, row{
+			Name: "two builds, checks with a " + sold.name, referenceName: "earlier",
+			reference: withProgram(p.earlier, clusterWithOwners(3, sold.limits)), subject: clusterWithOwners(3, sold.limits),
+		})
+	}
 	return rows
+}
+
+// withProgram returns a starter that runs another binary of Sluice.
+func withProgram(program string, start starter) starter {
+	return func(ctx context.Context, p *plan, dir string) (*server, error) {
+		own := *p
+		own.sluice = program
+		return start(ctx, &own, dir)
+	}
 }
 
 // threeNodesOf returns the starter of a cluster whose load is a GET of path, with a random one of the plan's keys.
