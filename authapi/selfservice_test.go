@@ -254,7 +254,7 @@ func TestSelfService_UnlistedScopesAreNotGiven(t *testing.T) {
 	// A key keeps what it has, so that its other fields can still be edited.
 	kept := s.PatchKey(p.Token, old, apitest.Object{"scopes": []string{"admin:write", "notes:read"}})
 	apitest.WantFields(t, kept, apitest.Object{"effective_scopes": []any{"notes:read"}, "effective_owner": p.Org})
-	wantText(t, s.Send("PATCH", apitest.PathOf(old), p.Token, apitest.Object{"scopes": []string{"admin:*"}}).Body, "invalid_input", `can grant only notes:*"`)
+	wantText(t, s.Send("PATCH", apitest.PathOf(old), p.Token, apitest.Object{"scopes": []string{"admin:*"}}).Body, "invalid_input", `can grant only notes:read"`)
 	update := organization.UpdateKeyRequest{Scopes: []byte(`["admin:*"]`)}
 	if _, err := s.Server.Repairs().UpdateKey(t.Context(), authapi.Operator{}, old["id"].(string), update, ""); err == nil {
 		t.Error("an operator could add an unlisted scope")
