@@ -129,6 +129,21 @@ func TestProbe_NamesAnUntrustedProxy(t *testing.T) {
 			t.Errorf("%s: got %+v, want the proxy %q and the path %q", name, records, tt.proxy, tt.path)
 		}
 	}
+	for header, want := range map[string]string{"X-Forwarded-For": "127.0.0.1", "X-Real-IP": "127.0.0.1", "X-Other": ""} {
+		e := apitest.Start(t, apitest.HTTPS)
+		records := probed(e, func() {
+			r, _ := http.NewRequest(http.MethodGet, "https://localhost/a"+probeQuery, nil)
+			r.Header.Set(header, "127.0.0.1")
+			response, err := apitest.DialHTTP2(t, e.Addr, 0, nil).RoundTrip(r)
+			if err != nil {
+				t.Fatal(err)
+			}
+			response.Body.Close()
+		})
+		if len(records) != 1 || records[0].UntrustedProxy != want {
+			t.Errorf("HTTP/2 with %s: got %+v, want the proxy %q", header, records, want)
+		}
+	}
 	// Envoy names its own peer, and has appended that to the list.
 	e := apitest.Start(t, nobody)
 	for list, want := range map[string]string{"192.0.2.9": "", "192.0.2.1,192.0.2.9": "192.0.2.9"} {

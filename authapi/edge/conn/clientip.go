@@ -134,7 +134,7 @@ func (ac *Acceptor) isTrusted(a netip.Addr) bool {
 
 // remoteOf returns the IP address of ctx.RemoteAddr. The connection's copy saves following five pointers.
 func remoteOf(ctx *fasthttp.RequestCtx) netip.Addr {
-	if c := acceptedOf(ctx.Conn()); c != nil && c.client.Load() == nil {
+	if c := carrierOf(ctx.Conn()); c != nil && c.client.Load() == nil {
 		return c.peer
 	}
 	return peerAddr(ctx.RemoteAddr())

@@ -336,6 +336,14 @@ func acceptedOf(raw net.Conn) *conn {
 	return own
 }
 
+// carrierOf is acceptedOf for facts about the peer, which a Stream shares with its connection. Never act on its socket.
+func carrierOf(raw net.Conn) *conn {
+	if s, ok := raw.(*Stream); ok {
+		return s.shared.own
+	}
+	return acceptedOf(raw)
+}
+
 // TCPOf returns the underlying TCP connection, or nil.
 func TCPOf(raw net.Conn) *net.TCPConn {
 	if own := acceptedOf(raw); own != nil {

@@ -97,7 +97,7 @@ func (ac *Acceptor) UntrustedProxy(ctx *fasthttp.RequestCtx, h *header.Request, 
 		return netip.Addr{}
 	}
 	// With the PROXY protocol, and in a check over gRPC, the peer is not the sender of the headers.
-	accepted := acceptedOf(ctx.Conn())
+	accepted := carrierOf(ctx.Conn())
 	if !cl.Trusted && accepted != nil && accepted.client.Load() == nil && hasForwardingHeader(h) {
 		return cl.Addr
 	}
