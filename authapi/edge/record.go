@@ -12,6 +12,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge/conn"
+	"sluice/authapi/edge/internal/http2"
 	"sluice/authapi/policy"
 	"sluice/authapi/refusal"
 	"sluice/authapi/requestlog"
@@ -89,8 +90,15 @@ func (c *Call) Entry() *requestlog.Entry { return c.record.entry }
 
 // endRecord ends the record of a call whose response has this status. Call it after end, when the charges are final.
 func (c *Call) endRecord(status int, now time.Time) {
+	if c.fillRecord(status) {
+		c.addRecord(now)
+	}
+}
+
+// fillRecord is the first half of endRecord. It reports whether the call has a record.
+func (c *Call) fillRecord(status int) bool {
 	if c.to.isProbe() || !c.record.wanted(c.HTTP, status) {
-		return
+		return false
 	}
 	entry := c.record.entry
 	entry.Began, entry.ID, entry.Client, entry.Status = c.began(), c.id.bytes(), c.Client.Addr, status
@@ -109,6 +117,35 @@ func (c *Call) endRecord(status int, now time.Time) {
 	if c.edge.records.Probes.Running() {
 		c.recordForProbe()
 	}
+	return true
+}
+
+// sendOnStream writes the response to a request of HTTP/2 now, so that its record can show a reset. A refusal keeps its code.
+func (c *Call) sendOnStream() {
+	if c.record.open != nil {
+		return
+	}
+	timeout := c.edge.cfg.HTTP.WriteTimeout
+	stream := http2.Send(c.HTTP, timeout)
+	if stream == nil || stream.Whole || c.record.entry.Code != "" {
+		return
+	}
+	transfer := Transfer{Bytes: stream.Written()}
+	switch {
+	case conn.Expired(stream):
+		transfer.Cut = web.NewProblem(http.StatusRequestTimeout, "request_timeout", "the client did not take the response in time").
+			CausedBy(web.NewSetting("http.write_timeout", timeout))
+	case conn.HungUp(stream):
+		transfer.ClientLeft = true
+	default:
+		transfer.Cut = web.NewProblem(http.StatusInternalServerError, "internal_error", "the response could not be written to its end")
+	}
+	c.KeepRecordOpen().End(transfer)
+}
+
+// addRecord is the second half of endRecord.
+func (c *Call) addRecord(now time.Time) {
+	entry := c.record.entry
 	if c.record.open != nil {
 		c.record.open.take(c)
 		return

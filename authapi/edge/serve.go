@@ -174,7 +174,10 @@ func (c *Call) finish() {
 	if response := &c.HTTP.Response; !response.IsBodyStream() && !c.HTTP.IsHead() && c.described.asked == nil {
 		c.record.entry.Bytes = int64(len(response.Body()))
 	}
-	c.endRecord(c.HTTP.Response.StatusCode(), now)
+	if c.fillRecord(c.HTTP.Response.StatusCode()) {
+		c.sendOnStream()
+		c.addRecord(now)
+	}
 	c.endSpan()
 	c.release()
 }

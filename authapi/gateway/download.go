@@ -36,7 +36,7 @@ func (x *exchange) newDownload(ctx *fasthttp.RequestCtx, src io.ReadCloser) *dow
 	d := &downloadReader{x: x, src: src, left: -1, ctx: ctx, patient: x.known && !awaitsCost}
 	if !d.patient {
 		first := d.pause()
-		d.lead = lead{left: first.longest, most: min(leadTimeouts*first.longest, x.route.orIdleTimeout(first).longest), since: time.Now()}
+		d.lead = lead{left: first.longest, most: min(leadTimeouts*first.longest, x.route.orIdleTimeout(first).longest), since: d.now()}
 	}
 	if x.route.Settings.MaxAnswerBytes > 0 {
 		d.left = x.route.Settings.MaxAnswerBytes
@@ -45,10 +45,27 @@ func (x *exchange) newDownload(ctx *fasthttp.RequestCtx, src io.ReadCloser) *dow
 		x.idle = new(idleTimer)
 	}
 	if ctx != nil {
+		x.beginRelay()
 		x.await(downloading, clientSide) // to take the header
 	}
 	return d
 }
+
+// beginRelay notes that the client gets the upstream's body as it comes.
+func (x *exchange) beginRelay() {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.relays = true
+	switch {
+	case x.cause != nil:
+		conn.LimitGain(x.conn, 0)
+	case x.costIsRead:
+		conn.LimitGain(x.conn, awaitedGain)
+	}
+}
+
+// now returns the time of the lead's clock. It stands still while other streams of an HTTP/2 connection use the client's line.
+func (d *downloadReader) now() time.Time { return time.Now().Add(-conn.Gained(d.x.conn)) }
 
 // pause returns how long the client may take nothing, unless it has gained a lead.
 func (d *downloadReader) pause() pauseBound {
@@ -115,7 +132,7 @@ func (d *downloadReader) readUpstream(p []byte) (int, error) {
 // awaitUpstream notes that the client has taken all that Read has returned.
 func (d *downloadReader) awaitUpstream() {
 	if !d.patient {
-		d.lead.endWrite(time.Now())
+		d.lead.endWrite(d.now())
 	}
 	d.x.await(downloading, upstreamSide)
 }
@@ -124,7 +141,7 @@ func (d *downloadReader) awaitUpstream() {
 func (d *downloadReader) awaitClient(n int) {
 	x, pause, now := d.x, d.pause().longest, time.Now()
 	if !d.patient {
-		pause = d.lead.beginWrite(n*d.writers(), now)
+		pause = d.lead.beginWrite(n, now.Add(-conn.Gained(x.conn)))
 	}
 	x.await(downloading, clientSide)
 	x.mu.Lock()
@@ -139,15 +156,6 @@ func (d *downloadReader) awaitClient(n int) {
 	if d.patient {
 		x.writePause = pause
 	}
-}
-
-// writers returns how many responses share the lowest speed. The streams of an HTTP/2 connection do, because they share the client's
-// line. A response whose cost is awaited does not, or its client could stall the upstream by opening more streams.
-func (d *downloadReader) writers() int {
-	if d.x.costIsRead {
-		return 1
-	}
-	return conn.Writers(d.x.conn)
 }
 
 // renewWriteDeadline gives a client that does not read its whole pause again, if the route's idle_timeout applies to it.
@@ -209,7 +217,7 @@ func (d *downloadReader) failure(writeErr error) error {
 		return d.ended
 	case cause != nil:
 		return cause
-	case !errors.Is(writeErr, os.ErrDeadlineExceeded):
+	case !errors.Is(writeErr, os.ErrDeadlineExceeded) && !conn.Expired(d.x.conn): // a header that is late gives no writeErr
 		return errClientGone
 	case d.patient:
 		return d.x.route.errClientPaused(d.pause())

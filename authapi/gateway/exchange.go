@@ -16,6 +16,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"sluice/authapi/edge"
+	"sluice/authapi/edge/conn"
 	"sluice/authapi/gateway/chatusage"
 	"sluice/authapi/gateway/internal/readahead"
 	"sluice/authapi/policy/route"
@@ -69,6 +70,7 @@ type exchange struct {
 	ctx    context.Context // nil until the first call of context
 	stop   context.CancelFunc
 	ended  bool
+	relays bool             // see beginRelay
 	record *edge.OpenRecord // nil unless it waits for the end
 	// writePause is how long the client may take nothing of the response after the upload has moved. It is zero if that does not help.
 	writePause time.Duration
@@ -87,6 +89,9 @@ var exchanges = sync.Pool{New: func() any { return new(exchange) }}
 func (g *Gateway) newExchange(c *edge.Call, r *proxy) *exchange {
 	x := exchanges.Get().(*exchange)
 	*x = exchange{gateway: g, route: r, conn: c.HTTP.Conn(), traced: c.Traced(), known: c.Credential != nil}
+	if x.known {
+		conn.Vouch(x.conn)
+	}
 	if c.Admission().Kept() {
 		x.follow(c)
 	}
@@ -163,6 +168,9 @@ func (x *exchange) cancel(cause error) {
 	x.mu.Lock()
 	if x.cause == nil {
 		x.cause = cause
+		if x.relays {
+			conn.LimitGain(x.conn, 0)
+		}
 		if !x.ended && !x.downloadBegan.IsZero() {
 			_ = x.conn.SetWriteDeadline(time.Now().Add(lastWrite)) // fails only if the connection is closed
 		}

@@ -588,15 +588,18 @@ func TestHTTP2_TheLogNamesTheGuideForGRPCOnce(t *testing.T) {
 }
 
 func TestHTTP2_NoResponseWaitsForAWindowForEver(t *testing.T) {
-	for name, fields := range map[string][]string{"ours": nil, "that of net/http": {"connection", "close"}} {
+	for name, tt := range map[string]struct {
+		fields []string
+		after  time.Duration
+	}{"ours": {nil, 10 * time.Second}, "that of net/http": {[]string{"connection", "close"}, 2 * time.Second}} {
 		t.Run(name, apitest.Bubbled(func(t *testing.T) {
 			c := newSite(t, nil).connectFrames(http2.Setting{ID: http2.SettingInitialWindowSize})
 			began := time.Now()
-			c.must(c.begin("/livez", fields...))
+			c.must(c.begin("/livez", tt.fields...))
 			if got := c.response(); !strings.HasSuffix(got, "reset") {
 				t.Errorf("got %q, want a reset", got)
 			}
-			apitest.WantElapsed(t, began, 10*time.Second)
+			apitest.WantElapsed(t, began, tt.after)
 		}))
 	}
 }

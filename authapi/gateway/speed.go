@@ -11,6 +11,9 @@ const (
 	// leadTimeouts bounds a client's lead, in units of http.write_timeout. By default that is 30 seconds. With --limit-rate 500k, curl
 	// pauses for 20 seconds after each burst. nginx and Apache give up on a write after 60 seconds.
 	leadTimeouts = 3
+	// awaitedGain is how much longer a response whose cost is awaited may wait for the other streams of an HTTP/2 connection, in all.
+	// With the lead, that stays below those 60 seconds.
+	awaitedGain = 20 * time.Second
 )
 
 // lead is how far a client is ahead of minDownloadRate, and so how long the next write may wait for it. The bound keeps a quick start

@@ -14,6 +14,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/edge"
+	"sluice/authapi/edge/conn"
 )
 
 // minUploadRate is the average rate below which an upload is slow, in bytes per second. A slow upload ends at once if its caller has no
@@ -161,6 +162,7 @@ func (x *exchange) beginUpload(c *edge.Call, src io.Reader, waited time.Duration
 	x.idle = new(idleTimer)
 	x.followAccess(c)
 	x.watch()
+	conn.LetReadsGain(x.conn)
 }
 
 // Read implements io.Reader.

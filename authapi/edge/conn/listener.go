@@ -148,6 +148,9 @@ const KeepAlive = 30 * time.Second
 // Read implements net.Conn. Under PROXY protocol the first one reads the header, within the deadline that is set.
 func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.readPayload(p)
+	if s := c.shared.Load(); s != nil {
+		s.received.Add(int64(n))
+	}
 	if c.greeted || n == 0 {
 		return n, err
 	}
@@ -240,8 +243,11 @@ func (c *conn) SetReadDeadline(t time.Time) error {
 	return c.reading.change(t, c.Conn.SetReadDeadline)
 }
 
-// SetWriteDeadline implements net.Conn.
+// SetWriteDeadline implements net.Conn. A shared socket ignores it, because [Shared.send] needs the deadline for its retries.
 func (c *conn) SetWriteDeadline(t time.Time) error {
+	if c.shared.Load() != nil {
+		return nil
+	}
 	return c.writing.change(t, c.Conn.SetWriteDeadline)
 }
 

@@ -58,6 +58,7 @@ func (s *Shared) flush() {
 		err := s.send(*batch)
 		if err != nil {
 			Reset(s.own) // net/http may never write again, and must not wait for a client that lacks its last frames
+			s.backlog.close()
 		}
 		*batch = (*batch)[:0]
 		corkBuffers.Put(batch)
@@ -101,6 +102,7 @@ func (s *Shared) send(p []byte) error {
 	for {
 		n, err := s.own.Conn.Write(p)
 		p = p[n:]
+		s.sent.Add(int64(n))
 		s.out.sent(n)
 		if !errors.Is(err, os.ErrDeadlineExceeded) {
 			return err

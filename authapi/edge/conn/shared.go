@@ -16,6 +16,7 @@ type Shared struct {
 	tls     *tls.Conn
 	own     *conn
 	address *addressStreams // nil for a trusted proxy
+	backlog *backlog        // nil for a trusted proxy
 	forget  func()          // removes it from its Tracker
 
 	leave    func() // closes leaving; later calls do nothing
@@ -23,6 +24,8 @@ type Shared struct {
 	dueSince time.Time // as ending.dueSince
 
 	out outbox
+
+	sent, received atomic.Int64 // bytes on the socket
 
 	attached atomic.Int32 // streams that can still be written to
 	writing  atomic.Int32 // streams within a write
@@ -40,12 +43,13 @@ type Shared struct {
 type addressStreams struct {
 	network netip.Addr
 	open    atomic.Int64
-	conns   int // admission.mu guards it
+	backlog atomic.Int64 // the sum of theirs
+	conns   int          // admission.mu guards it
 }
 
 // Share makes t follow the streams of a connection in place of the connection. It returns nil unless raw is a TLS connection from
-// [Acceptor.Listen]. The caller must call Close.
-func (t *Tracker) Share(raw net.Conn) *Shared {
+// [Acceptor.Listen]. maxHead is the size of the largest head that net/http accepts. The caller must call Close.
+func (t *Tracker) Share(raw net.Conn, maxHead int) *Shared {
 	secure, _ := raw.(*tls.Conn)
 	own := acceptedOf(raw)
 	if secure == nil || own == nil {
@@ -54,6 +58,10 @@ func (t *Tracker) Share(raw net.Conn) *Shared {
 	s := &Shared{tls: secure, own: own, address: own.ad.share(own), leaving: make(chan struct{})}
 	s.leave, s.forget = sync.OnceFunc(func() { close(s.leaving) }), func() { t.shared.Delete(s) }
 	s.out.changed.L = &s.out.mu
+	if s.address != nil {
+		head := 2 * int64(maxHead) // many short fields take more memory than their size
+		s.backlog = &backlog{address: s.address, head: head, shrunk: make(chan struct{}, 1), open: map[uint32]struct{}{}}
+	}
 	own.ending.active.Store(true) // a Review that is running must not take the connection for idle
 	t.open.Delete(raw)
 	own.shared.Store(s)
@@ -80,6 +88,14 @@ func (ad *admission) share(c *conn) *addressStreams {
 	a.conns++
 	return a
 }
+
+// Decrypted returns the connection that net/http must serve, as HTTP/2 without TLS. Call it once.
+func (s *Shared) Decrypted() net.Conn {
+	return &countedConn{Conn: s.tls, backlog: s.backlog, in: frameScanner{skip: prefaceLength}}
+}
+
+// carried returns the bytes of both directions.
+func (s *Shared) carried() int64 { return s.sent.Load() + s.received.Load() }
 
 // Leaving is closed when the client should be sent GOAWAY.
 func (s *Shared) Leaving() <-chan struct{} { return s.leaving }
@@ -110,6 +126,7 @@ func (s *Shared) Open(w http.ResponseWriter, r *http.Request) *Stream {
 	}
 	s.served.Add(1)
 	s.attached.Add(1)
+	s.backlog.cover(1, 0)
 	s.running++
 	return &Stream{shared: s, marks: s.marks, request: r, response: w, left: r.ContentLength, ends: make(chan bool, 1)}
 }

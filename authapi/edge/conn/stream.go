@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -20,12 +21,17 @@ const streamStep = 16 << 10
 // hit its siblings.
 //
 // As on a socket, a deadline counts only during a read or write, and can be moved. The deadlines of package net/http are final, and
-// also end a stream that is merely quiet.
+// also end a stream that is merely quiet. The time that the siblings take postpones a deadline (turn.go).
 type Stream struct {
+	// Tried and Whole say whether the response was written, and whether the client has got all of it. Only the request's goroutine uses them.
+	Tried, Whole bool
+
 	shared  *Shared
 	marks   uint64 // those of shared when the stream began
 	request *http.Request
 	ends    chan bool // see Ends
+
+	vouched, readsGain atomic.Bool // see Vouch and LetReadsGain
 
 	left    int64 // bytes of the request's body; negative if that is unknown. Only Read uses it.
 	bodyErr error // why the body has broken off; fill sets it before it closes the pipe
@@ -39,7 +45,9 @@ type Stream struct {
 	readDue, writeDue time.Time
 	renewal           time.Duration // each step moves writeDue this far from then; 0 if it does not
 	timer             *time.Timer   // runs expire; nil until the first write
-	writing, expired  bool
+	gain              gain
+	writing           bool
+	expired           bool // a write has missed its deadline
 }
 
 // Read implements net.Conn. The first call makes the server send 100 Continue, if the client waits for that.
@@ -47,7 +55,11 @@ func (s *Stream) Read(p []byte) (int, error) {
 	if s.left == 0 {
 		return 0, io.EOF
 	}
-	n, err := s.openBody().Read(p)
+	body, wait := s.openBody(), turn{began: time.Now(), carried: s.shared.carried(), siblings: s.shared.attached.Load() - 1}
+	n, err := body.Read(p)
+	for errors.Is(err, os.ErrDeadlineExceeded) && s.readsGain.Load() && s.postponeRead(&wait) {
+		n, err = body.Read(p)
+	}
 	s.left -= int64(n)
 	switch {
 	case n > 0 && s.left == 0: // as from fasthttp, so that the upload has ended before an upstream can respond to it
@@ -57,6 +69,22 @@ func (s *Stream) Read(p []byte) (int, error) {
 	}
 	return n, err
 }
+
+// postponeRead adds what a read has earned to its deadline, and reports whether the read may go on.
+func (s *Stream) postponeRead(wait *turn) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := time.Now()
+	due := s.readDue.Add(wait.earned(now, s.shared.carried(), s.shared.attached.Load()-1))
+	_ = s.body.SetReadDeadline(due) // fails only after the body's end
+	return now.Before(due)
+}
+
+// IsHead reports whether the request's method is HEAD, even if fasthttp could not parse the request.
+func (s *Stream) IsHead() bool { return s.request.Method == http.MethodHead }
+
+// DiscardBody drops what has arrived of the request's body, and what will arrive.
+func (s *Stream) DiscardBody() { _ = s.request.Body.Close() } // cannot fail
 
 // openBody returns a pipe with the request's body. Unlike the body itself, it can be read again after a timeout.
 func (s *Stream) openBody() net.Conn {
@@ -120,7 +148,7 @@ func (s *Stream) send(p []byte) (err error) {
 	if s.response == nil {
 		return net.ErrClosed
 	}
-	if err := s.beginWrite(); err != nil {
+	if err := s.beginWrite(len(p)); err != nil {
 		return err
 	}
 	if len(p) > 0 {
@@ -134,14 +162,15 @@ func (s *Stream) send(p []byte) (err error) {
 	return err
 }
 
-func (s *Stream) beginWrite() error {
+func (s *Stream) beginWrite(size int) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.expired || s.writeIsLateLocked() {
+	now := time.Now()
+	if s.expired = s.expired || s.isLateLocked(now); s.expired {
 		return os.ErrDeadlineExceeded
 	}
 	s.writing = true
-	s.shared.writing.Add(1)
+	s.gain.turn, s.gain.noted = turn{began: now, carried: s.shared.sent.Load() + int64(size), siblings: s.shared.writing.Add(1) - 1}, 0
 	s.armLocked()
 	return nil
 }
@@ -150,20 +179,32 @@ func (s *Stream) endWrite() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.writing = false
-	s.shared.writing.Add(-1)
 	s.armLocked()
+	now := time.Now()
+	s.gain.note(now, s.shared.sent.Load(), s.shared.writing.Add(-1))
 	if s.expired {
 		s.shared.overdue.Add(-1)
 		return os.ErrDeadlineExceeded
 	}
-	if s.renewal > 0 {
-		s.writeDue = time.Now().Add(s.renewal)
+	switch gained := s.gain.take(false); {
+	case s.renewal > 0:
+		s.writeDue = now.Add(s.renewal)
+	case !s.writeDue.IsZero():
+		s.writeDue = s.writeDue.Add(gained)
 	}
 	return nil
 }
 
-func (s *Stream) writeIsLateLocked() bool {
-	return !s.writeDue.IsZero() && !time.Now().Before(s.writeDue)
+// isLateLocked reports whether the write deadline has passed, even with all that the stream has gained.
+func (s *Stream) isLateLocked(now time.Time) bool {
+	for !s.writeDue.IsZero() && !now.Before(s.writeDue) {
+		gained := s.gain.take(true)
+		if gained == 0 {
+			return true
+		}
+		s.writeDue = s.writeDue.Add(gained)
+	}
+	return false
 }
 
 // armLocked makes the timer run if a write with a deadline is running, and stops it otherwise.
@@ -182,11 +223,18 @@ func (s *Stream) armLocked() {
 func (s *Stream) expire() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.writing && !s.expired && s.writeIsLateLocked() {
-		s.expired = true
-		s.shared.overdue.Add(1)
-		_ = http.NewResponseController(s.response).SetWriteDeadline(time.Unix(1, 0)) // every HTTP/2 response supports it
+	if !s.writing || s.expired {
+		return
 	}
+	now := time.Now()
+	s.gain.note(now, s.shared.sent.Load(), s.shared.writing.Load()-1)
+	if !s.isLateLocked(now) {
+		s.armLocked()
+		return
+	}
+	s.expired = true
+	s.shared.overdue.Add(1)
+	_ = http.NewResponseController(s.response).SetWriteDeadline(time.Unix(1, 0)) // every HTTP/2 response supports it
 }
 
 // pace is [PaceWrites] for a stream. The shared socket retries its writes in any case.
@@ -230,6 +278,11 @@ func (s *Stream) Detach() {
 	defer s.using.Unlock()
 	s.response = nil
 	s.shared.attached.Add(-1)
+	var windows int64
+	if s.vouched.Swap(true) { // so that a later Vouch does nothing
+		windows = 1
+	}
+	s.shared.backlog.cover(-1, -windows)
 }
 
 // Close implements net.Conn. It frees the stream's place, and must be called once.
@@ -295,12 +348,15 @@ func IsStream(raw net.Conn) bool {
 	return ok
 }
 
-// Writers returns among how many responses the connection's speed would be divided if raw wrote now. Without HTTP/2, that is 1.
-func Writers(raw net.Conn) int {
-	if s, ok := raw.(*Stream); ok {
-		return 1 + int(s.shared.writing.Load())
+// Expired reports whether raw is a Stream that was reset, because a write has missed its deadline.
+func Expired(raw net.Conn) bool {
+	s, ok := raw.(*Stream)
+	if !ok {
+		return false
 	}
-	return 1
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.expired
 }
 
 // HungUp reports whether the client has reset its stream, or either end has closed the connection.

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"maps"
 	"net/http"
@@ -31,6 +32,10 @@ func (s *Server) readRequest(to *fasthttp.Request, r *http.Request, body io.Read
 		h = &head{reader: bufio.NewReaderSize(nil, s.HTTP.MaxHeader)}
 	}
 	defer s.heads.Put(h)
+	if most := s.HTTP.MaxHeader / bytesPerField; countFields(r.Header) > most {
+		return web.NewProblem(http.StatusRequestHeaderFieldsTooLarge, "headers_too_large", fmt.Sprintf("the request has more than %d headers", most)).
+			CausedBy(web.NewSetting("http.max_header_bytes", s.HTTP.MaxHeader))
+	}
 	if err := h.write(r); err != nil {
 		return err
 	}
@@ -54,6 +59,16 @@ func (s *Server) readRequest(to *fasthttp.Request, r *http.Request, body io.Read
 		to.SetBodyStream(struct{ io.Reader }{body}, length) // fasthttp would call a Close
 	}
 	return nil
+}
+
+// bytesPerField turns http.max_header_bytes into a number of fields. A repeated field costs its sender one byte, and the node hundreds.
+const bytesPerField = 16
+
+func countFields(h http.Header) (n int) {
+	for _, values := range h {
+		n += len(values)
+	}
+	return n
 }
 
 // write sets h.text. It checks each field itself, because what net/http lets pass differs between versions.

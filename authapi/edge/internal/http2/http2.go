@@ -28,12 +28,19 @@ import (
 // Protocol is the name of HTTP/2 in a TLS handshake.
 const Protocol = "h2"
 
-// bounds are those of one connection. With Go's default windows, one stalled upload would block all other bodies.
+const (
+	maxStreams = 250
+	// refusalTimeout bounds the refusals that net/http makes itself, during which it keeps the request's body.
+	refusalTimeout = 2 * time.Second
+)
+
+// bounds are those of one connection. Its window is the sum of its streams' windows. With less, the uploads that wait for an upstream's
+// worker would stop those that have one. net/http documents at most 4 MiB, but accepts more: see TestHTTP2_TheWindowHoldsAllStreams.
 var bounds = http.HTTP2Config{
-	MaxConcurrentStreams:          250,
+	MaxConcurrentStreams:          maxStreams,
 	MaxReadFrameSize:              16 << 10,
-	MaxReceiveBufferPerStream:     512 << 10,
-	MaxReceiveBufferPerConnection: 4<<20 - 1, // the most that net/http allows
+	MaxReceiveBufferPerStream:     conn.StreamWindow,
+	MaxReceiveBufferPerConnection: maxStreams * conn.StreamWindow,
 }
 
 // Server serves HTTP/2 connections. All fields are required, and do not change. It is safe for concurrent use.
@@ -51,7 +58,8 @@ type Server struct {
 
 // Serve serves a TLS connection of the Acceptor. It returns when the connection and all its requests have ended.
 func (s *Server) Serve(raw net.Conn) error {
-	shared := s.Tracker.Share(raw)
+	maxHead := 4 * s.HTTP.MaxHeader // up to here our own 431 comes first; beyond it, net/http may close the connection
+	shared := s.Tracker.Share(raw, maxHead)
 	if shared == nil {
 		return errors.New("HTTP/2 needs a TLS connection of the public listener")
 	}
@@ -63,9 +71,10 @@ func (s *Server) Serve(raw net.Conn) error {
 		Handler:                      http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.serveStream(shared, w, r) }),
 		DisableGeneralOptionsHandler: true,
 		HTTP2:                        &bounds,
-		MaxHeaderBytes:               2 * s.HTTP.MaxHeader, // so that our own 431 comes first
+		MaxHeaderBytes:               maxHead,
+		Protocols:                    new(http.Protocols),
 		IdleTimeout:                  s.HTTP.IdleTimeout,
-		WriteTimeout:                 s.HTTP.WriteTimeout, // only for the refusals that net/http makes itself: see serveStream
+		WriteTimeout:                 refusalTimeout, // serveStream removes it from all other streams
 		ErrorLog:                     slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug),
 		ConnState: func(_ net.Conn, state http.ConnState) {
 			switch state {
@@ -77,8 +86,9 @@ func (s *Server) Serve(raw net.Conn) error {
 			}
 		},
 	}
+	server.Protocols.SetUnencryptedHTTP2(true) // TLS ends below the count of frames
 	ignorePriorities(server)
-	if err := server.Serve(&oneConn{conn: raw, addr: raw.LocalAddr()}); !errors.Is(err, errAccepted) {
+	if err := server.Serve(&oneConn{conn: shared.Decrypted(), addr: raw.LocalAddr()}); !errors.Is(err, errAccepted) {
 		return fmt.Errorf("serve HTTP/2: %w", err)
 	}
 	// Before the client's preface, a Shutdown would miss the connection.
@@ -141,13 +151,15 @@ func (s *Server) run(stream *conn.Stream, r *http.Request) (whole bool) {
 	if isGRPC(r) {
 		s.Acceptor.NoteGRPC(stream.RemoteAddr())
 	}
-	if err := s.readRequest(&ctx.Request, r, stream); err != nil {
+	err := s.readRequest(&ctx.Request, r, stream)
+	clear(r.Header) // net/http keeps r for as long as the stream lasts
+	if err != nil {
 		s.HandleBroken(ctx, err)
 	} else {
 		s.Handle(ctx)
 	}
-	stream.DefaultWriteDeadline(time.Now().Add(s.HTTP.WriteTimeout))
-	return writeResponse(stream, &ctx.Response, r.Method == http.MethodHead) == nil
+	Send(ctx, s.HTTP.WriteTimeout)
+	return stream.Whole
 }
 
 // errAccepted ends a server's Serve, while its connection goes on.

@@ -1,14 +1,33 @@
 package http2
 
 import (
+	"errors"
 	"io"
 	"net/http"
+	"os"
 	"strings"
+	"time"
 
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/edge/conn"
 )
+
+// Send writes the response to a request of HTTP/2, and returns its stream. A handler calls it if it must know the result. Later calls write
+// nothing. timeout applies unless the handler has set a deadline. For other requests, Send returns nil.
+func Send(ctx *fasthttp.RequestCtx, timeout time.Duration) *conn.Stream {
+	stream, _ := ctx.Conn().(*conn.Stream)
+	if stream == nil || stream.Tried {
+		return stream
+	}
+	stream.Tried = true
+	if !ctx.Response.IsBodyStream() {
+		stream.DiscardBody() // nobody reads it any more, and the response may wait long for its client
+	}
+	stream.DefaultWriteDeadline(time.Now().Add(timeout))
+	stream.Whole = writeResponse(stream, &ctx.Response, stream.IsHead()) == nil
+	return stream
+}
 
 // writeResponse sends a response as fasthttp would. It leaves nothing for net/http to flush, which would wait for the client after
 // the stream has ceased to count.
@@ -22,7 +41,11 @@ func writeResponse(to *conn.Stream, response *fasthttp.Response, toHead bool) er
 	to.Respond(status, func(h http.Header) { copyHeader(h, &response.Header) })
 	length := int64(response.Header.ContentLength())
 	if !hasBody || length == 0 || response.IsBodyStream() {
-		if err := to.Flush(); err != nil || !hasBody {
+		err := to.Flush()
+		if toHead && !errors.Is(err, os.ErrDeadlineExceeded) {
+			return nil // the header ends the stream, which net/http may report as an error
+		}
+		if err != nil || !hasBody {
 			return err
 		}
 	}
