@@ -13,6 +13,7 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/edge/conn"
 	"sluice/authapi/edge/internal/http2"
+	"sluice/authapi/internal/header"
 	"sluice/authapi/policy"
 	"sluice/authapi/refusal"
 	"sluice/authapi/requestlog"
@@ -122,12 +123,15 @@ func (c *Call) fillRecord(status int) bool {
 
 // sendOnStream writes the response to a request of HTTP/2 now, so that its record can show a reset. A refusal keeps its code.
 func (c *Call) sendOnStream() {
-	if c.record.open != nil {
+	if c.record.open != nil || !conn.IsStream(c.HTTP.Conn()) {
 		return
+	}
+	if len(c.Header.Lines()) > manyHeaders && !c.HTTP.Response.IsBodyStream() {
+		c.dropHeaders()
 	}
 	timeout := c.edge.cfg.HTTP.WriteTimeout
 	stream := http2.Send(c.HTTP, timeout)
-	if stream == nil || stream.Whole || c.record.entry.Code != "" {
+	if stream.Whole || c.record.entry.Code != "" {
 		return
 	}
 	transfer := Transfer{Bytes: stream.Written()}
@@ -141,6 +145,18 @@ func (c *Call) sendOnStream() {
 		transfer.Cut = web.NewProblem(http.StatusInternalServerError, "internal_error", "the response could not be written to its end")
 	}
 	c.KeepRecordOpen().End(transfer)
+}
+
+// manyHeaders is the number from which parsed headers take several times the memory of their text.
+const manyHeaders = 128
+
+// dropHeaders frees the request's headers, because the response may wait long for its client. The record keeps the bytes that it refers to.
+func (c *Call) dropHeaders() {
+	method := c.HTTP.Method()
+	c.HTTP.Request.Header = fasthttp.RequestHeader{}
+	c.HTTP.Request.Header.SetMethodBytes(method)
+	c.buf.headers = new(header.Request)
+	c.Header = c.buf.headers
 }
 
 // addRecord is the second half of endRecord.

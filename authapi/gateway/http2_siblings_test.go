@@ -185,7 +185,8 @@ func TestHTTP2_TheRecordShowsAReset(t *testing.T) {
 		t.Run(name, apitest.Bubbled(func(t *testing.T) {
 			s := newSite(t, nil)
 			c := s.connectFrames(http2.Setting{ID: http2.SettingInitialWindowSize})
-			block := headerBlock([]string{":method", tt.method, ":scheme", "https", ":authority", "localhost", ":path", tt.path})
+			fields := []string{":method", tt.method, ":scheme", "https", ":authority", "localhost", ":path", tt.path}
+			block := headerBlock(append(fields, slices.Repeat([]string{"a", "b"}, 200)...)) // so many are freed before the record is added
 			c.must(c.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: block, EndStream: true, EndHeaders: true}))
 			if time.Sleep(time.Second); tt.leaves {
 				c.must(c.WriteRSTStream(1, http2.ErrCodeCancel))
@@ -193,7 +194,10 @@ func TestHTTP2_TheRecordShowsAReset(t *testing.T) {
 			time.Sleep(time.Minute)
 			records := s.Server.RequestLog().Find(requestlog.Filter{}, "", 2).Records
 			if len(records) != 1 || records[0].Code != tt.code || !strings.HasPrefix(records[0].Setting, tt.setting) {
-				t.Errorf("got %+v, want one record with the code %q and the setting %q", records, tt.code, tt.setting)
+				t.Fatalf("got %+v, want one record with the code %q and the setting %q", records, tt.code, tt.setting)
+			}
+			if r := records[0]; r.Method != tt.method || r.Host != "localhost" || r.Path != tt.path {
+				t.Errorf("the record names %s %s%s", r.Method, r.Host, r.Path)
 			}
 		}))
 	}
