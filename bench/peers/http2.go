@@ -37,7 +37,7 @@ func (p *plan) http2Rows() (rows []row) {
 		transfer transfer
 		toCaddy  float64
 	}{
-		{"download 1 KiB", download(kib), 1.2},
+		{"download 1 KiB", download(kib), 1.4},
 		{"download 32 KiB", download(32 * kib), 1},
 		{"download 256 KiB", download(256 * kib), 1},
 		{"events", chunked(eventsType, 100, 100), 1},
