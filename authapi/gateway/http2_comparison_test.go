@@ -186,6 +186,10 @@ func (l *mixedLoad) compare(t *testing.T) {
 
 // TestHTTP2_DeliversWhatHTTP1Delivers has one seed for each way in which streams can hold each other up.
 func TestHTTP2_DeliversWhatHTTP1Delivers(t *testing.T) {
+	if testing.Short() { // under the race detector, each timer of a slow line costs much
+		newMixedLoad(3).compare(t)
+		return
+	}
 	for name, seed := range map[string]uint64{"small windows": 7, "three workers": 13, "slow uploads": 15, "slow downloads": 17} {
 		t.Run(name, newMixedLoad(seed).compare)
 	}

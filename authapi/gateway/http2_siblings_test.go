@@ -74,16 +74,19 @@ func TestHTTP2_APostMayComeBeforeTheSettings(t *testing.T) {
 func TestHTTP2_ALargeHeadIsRefusedAlone(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, nil)
-	for name, fields := range map[string][]string{
-		"64 kB of cookies": slices.Repeat([]string{"cookie", "a=" + strings.Repeat("~", 4000)}, 16),
-		"1,800 headers":    slices.Repeat([]string{"a", "b"}, 1800),
+	for name, tt := range map[string]struct {
+		fields []string
+		want   string
+	}{
+		"64 kB of cookies": {slices.Repeat([]string{"cookie", "a=" + strings.Repeat("~", 4000)}, 16), `"code":"headers_too_large"`},
+		"1,800 headers":    {slices.Repeat([]string{"a", "b"}, 1800), ":status: 431"}, // Go 1.27 refuses them itself
 	} {
 		c := s.connectFrames()
 		c.must(c.post("/api/v1/events/echo", 1, "x-api-key", s.key))
 		running := c.stream
-		c.must(c.post("/api/v1/events/echo", 0, fields...))
-		if got := c.response(); !strings.Contains(got, `"code":"headers_too_large"`) {
-			t.Errorf("%s got %q, want Sluice's 431", name, got)
+		c.must(c.post("/api/v1/events/echo", 0, tt.fields...))
+		if got := c.response(); !strings.Contains(got, tt.want) {
+			t.Errorf("%s got %q, want %s", name, got, tt.want)
 		}
 		c.response() // the reset that ends the refused upload
 		c.must(c.WriteData(running, true, nil))
@@ -95,10 +98,11 @@ func TestHTTP2_ALargeHeadIsRefusedAlone(t *testing.T) {
 
 // busy keeps n downloads running on the connection until the test ends.
 func (c *client) busy(n int) {
+	before := c.s.running.Load()
 	for range n {
 		go c.fetch("1000000000", c.s.key, nil)
 	}
-	c.s.wantRunning(time.Millisecond, c.s.running.Load()+int64(n))
+	c.s.wantRunning(time.Millisecond, before+int64(n))
 }
 
 func TestHTTP2_ARefusalWaitsForItsTurn(t *testing.T) {
