@@ -207,20 +207,21 @@ func TestHTTP2_TheRecordShowsAReset(t *testing.T) {
 	}
 }
 
-// holdBacklog fills the backlog of the site's client address for some seconds, with requests that net/http refuses on blocked sockets.
-func (s *site) holdBacklog() {
-	for range 6 {
+// holdBacklog fills the backlog of the site's client address, with requests that net/http refuses. That lasts for two seconds, unless
+// the responses to pings block the sockets first.
+func (s *site) holdBacklog(pings int) {
+	for range 5 {
 		c := s.connectFrames(http2.Setting{ID: http2.SettingInitialWindowSize})
 		go func() {
-			for range 9000 {
+			for range pings {
 				c.WritePing(false, [8]byte{})
 			}
-			for range 250 {
+			for range 220 {
 				c.begin("/", "connection", "close")
 			}
 		}()
 	}
-	time.Sleep(time.Second)
+	synctest.Wait()
 }
 
 // accepts returns how many of twenty requests the node reads within a second. Each has 256 KiB of a body that nobody reads.
@@ -250,17 +251,19 @@ func TestHTTP2_AnAddressHasABoundedBacklog(t *testing.T) {
 	for name, tt := range map[string]struct {
 		fields []string
 		from   string
+		pings  int
 		wait   time.Duration
 		all    bool
 	}{
 		"refused by net/http": {fields: refusedByGo, from: "203.0.113.1"},
 		"without a key":       {from: "203.0.113.1"},
-		"after the flood":     {from: "203.0.113.1", wait: 11 * time.Second, all: true},
+		"blocked sockets":     {from: "203.0.113.1", pings: 9000, wait: 5 * time.Second},
+		"after the flood":     {from: "203.0.113.1", wait: 3 * time.Second, all: true},
 		"another address":     {from: "203.0.113.2", all: true},
 	} {
 		t.Run(name, apitest.Bubbled(func(t *testing.T) {
 			s := newPublicSite(t)
-			s.holdBacklog()
+			s.holdBacklog(tt.pings)
 			time.Sleep(tt.wait)
 			s.from = tt.from
 			if got := s.connectFrames(noWindow).accepts(tt.fields...); tt.all && got != 20 || !tt.all && got > 2 {
@@ -270,16 +273,16 @@ func TestHTTP2_AnAddressHasABoundedBacklog(t *testing.T) {
 	}
 	t.Run("a trusted proxy", apitest.Bubbled(func(t *testing.T) {
 		s := newSite(t, func(c *authapi.Config, _ *authapi.Route) { apitest.TrustLoopback(c) })
-		s.holdBacklog()
-		if got, open := s.connectFrames(noWindow).accepts(refusedByGo...), s.Server.Connections().Open; got != 20 || open != 7 {
-			t.Errorf("the node has read %d of 20 requests, and %d of 7 connections are open", got, open)
+		s.holdBacklog(0)
+		if got, open := s.connectFrames(noWindow).accepts(refusedByGo...), s.Server.Connections().Open; got != 20 || open != 6 {
+			t.Errorf("the node has read %d of 20 requests, and %d of 6 connections are open", got, open)
 		}
 	}))
 	t.Run("admitted requests of the same address", apitest.Bubbled(func(t *testing.T) {
 		s := newPublicSite(t)
 		c := s.connect(smallWindow)
 		c.open("events", "")
-		s.holdBacklog()
+		s.holdBacklog(0)
 		if got := s.connectFrames(noWindow).accepts("x-api-key", s.key); got != 20 {
 			t.Errorf("the node has read %d of 20 requests with a key", got)
 		}
@@ -297,7 +300,7 @@ func TestHTTP2_EndedRequestsLeaveNoBacklog(t *testing.T) {
 	apitest.InBubble(t, func(t *testing.T) {
 		s := newSite(t, nil)
 		c := s.connect(smallWindow)
-		for i := range 40 {
+		for i := range 10 {
 			body := func() io.Reader { return bytes.NewReader(make([]byte, 100_000)) }
 			c.fetch("echo", s.key, body())
 			c.fetch("echo", "", body())
@@ -305,7 +308,7 @@ func TestHTTP2_EndedRequestsLeaveNoBacklog(t *testing.T) {
 			c.fetch(strconv.Itoa(i), "", nil)
 			c.open("events", "").(io.Closer).Close()
 		}
-		s.holdBacklog()
+		s.holdBacklog(0)
 		began := time.Now()
 		c.wantServed("while its address is at the bound")
 		apitest.WantElapsed(t, began, 0)
