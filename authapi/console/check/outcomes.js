@@ -122,9 +122,10 @@ const steps = {
     assert.equal(status, 200);
     await second.close();
     await support.send('Create key');
+    const headers = { 'X-API-Key': await support.copy('Key') };
     await support.press('Done');
-    assert.match(await cluster.shell('sluice key list --organization default'), /Made in the first tab/);
-    assert.doesNotMatch(await cluster.shell('sluice key list --organization Elsewhere'), /Made in the first tab/);
+    const { auth } = await (await fetch(`${cluster.users[0]}/api/v1/auth/me`, { headers })).json();
+    assert.equal(auth.organization_id, organization_id);
   },
 
   async 'a new owner gets no warning that it is new, but the id of an organization does'() {
