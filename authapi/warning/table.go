@@ -30,6 +30,7 @@ const (
 		"or a balancer sends the PROXY protocol unexpectedly; the log names it"
 	pathlessLog    = "forward-auth checks are refused, because no route can be matched"
 	pathlessStatus = "{nodes} refused forward-auth checks in the last ten minutes, because {cure}. The log names the sender"
+	notBalanced    = "; send no check through a load balancer, which removes its path"
 	upgradeLog     = "a request goes to the upstream without its Upgrade header"
 	renameCure     = "if your application needs this header, give it another name (docs/protect/gateway.md#prepare-your-application)"
 )
@@ -103,18 +104,17 @@ var (
 	// The sender of a check gets these cures too, so they quote nothing of it.
 	CheckUntrusted = declare(Kind{
 		Code: "check_untrusted", Log: pathlessLog, Status: pathlessStatus,
-		Cure: "the sender of the check is not trusted to describe a request: if it is your proxy, add its address to trusted_proxies; " +
-			"if it is a load balancer, send checks straight to the nodes",
+		Cure: "the sender of the check is not trusted to describe a request: if it is your proxy, add its address to trusted_proxies" + notBalanced,
 	})
 	CheckWithoutURI = declare(Kind{
 		Code: "check_without_forwarded_uri", Log: pathlessLog, Status: pathlessStatus,
 		Cure: "X-Forwarded-Uri names no path: make the proxy send X-Forwarded-Uri, X-Forwarded-Method and X-Forwarded-Host " +
-			"straight to a node, because a load balancer removes them; or send X-Original-URL and X-Original-Method to /api/v1/auth/verify/nginx",
+			"straight to a node, or send X-Original-URL and X-Original-Method to /api/v1/auth/verify/nginx" + notBalanced,
 	})
 	CheckWithoutURL = declare(Kind{
 		Code: "check_without_original_url", Log: pathlessLog, Status: pathlessStatus,
 		Cure: "X-Original-URL names no path: make the proxy send X-Original-URL (not -URI) and X-Original-Method " +
-			"straight to a node, because a load balancer removes them; or use X-Forwarded-Uri and X-Forwarded-Method at /api/v1/auth/verify",
+			"straight to a node, or use X-Forwarded-Uri and X-Forwarded-Method at /api/v1/auth/verify" + notBalanced,
 	})
 	PathlessChecks = []*Kind{CheckUntrusted, CheckWithoutURI, CheckWithoutURL}
 

@@ -31,12 +31,13 @@ func (f *findings) setWarnings(api *authapi.Server) {
 
 // subjects is [warning.Recorder.Subjects] for a member of any release.
 func (f findings) subjects(kind *warning.Kind) []string {
+	beginsCure := func(older string) bool { return strings.HasPrefix(kind.Cure, older) }
 	switch {
 	case kind == warning.RefusedPreflight && f.RefusedPreflights != nil:
 		return f.RefusedPreflights
 	case kind == warning.OuterProxy && f.OuterProxies != nil:
 		return f.OuterProxies
-	case kind == warning.MisdirectedCall && f.MisdirectedCalls, slices.Contains(f.ProxyMistakes, kind.Cure):
+	case kind == warning.MisdirectedCall && f.MisdirectedCalls, slices.ContainsFunc(f.ProxyMistakes, beginsCure):
 		return []string{""}
 	}
 	return f.Warnings[kind.Code]

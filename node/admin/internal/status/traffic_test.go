@@ -9,13 +9,14 @@ import (
 	"sluice/node/adminapi"
 )
 
-// The texts are those of 0.12.0, and the node "old" reports as that release does.
+// The node "old" reports as 0.12.0 does.
 func TestTrafficWarnings_JoinNodesOfBothReleases(t *testing.T) {
+	const oldCure = "the sender of the check is not trusted to describe a request: if it is your proxy, add its address to trusted_proxies"
 	v := survey{
 		ClusterStatus: &adminapi.ClusterStatus{Nodes: []adminapi.NodeStatus{{ID: "new"}, {ID: "old"}, {ID: "sound"}}},
 		seen: map[string]observed{
 			"old": {found: findings{
-				ProxyMistakes: []string{warning.CheckUntrusted.Cure}, MisdirectedCalls: true,
+				ProxyMistakes: []string{oldCure}, MisdirectedCalls: true,
 				RefusedPreflights: []string{"app"}, OuterProxies: []string{"192.0.2.1", "192.0.2.2", "192.0.2.3"},
 			}},
 			"new": {found: findings{Warnings: map[string][]string{
@@ -27,7 +28,7 @@ func TestTrafficWarnings_JoinNodesOfBothReleases(t *testing.T) {
 		"many clients came through 192.0.2.1, 192.0.2.2, 192.0.2.3 and 1 more in the last ten minutes, and they share the limits of such an address. " +
 			"If that is your proxy or CDN, add its networks to trusted_proxies",
 		"new, old refused forward-auth checks in the last ten minutes, because the sender of the check is not trusted to describe a request: " +
-			"if it is your proxy, add its address to trusted_proxies. The log names the sender",
+			"if it is your proxy, add its address to trusted_proxies; send no check through a load balancer, which removes its path. The log names the sender",
 		"new, old refused a web page's CORS preflight in the last ten minutes (route app, shop). " + warning.RefusedPreflight.Cure,
 		"old passed a request for one of Sluice's own endpoints to an application in the last ten minutes. " +
 			"If the request is meant for Sluice, send it to a host name that is in api_hosts. The log shows the endpoint and its host",
