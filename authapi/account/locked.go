@@ -92,7 +92,7 @@ func (s *Service) correctEmail(c *edge.Call, user *state.User, email string) (ma
 // ResetAdvice tells the owner of an address how to get into the account that has it. It does not depend on that account.
 func (s *Service) ResetAdvice() string {
 	if s.cfg.Mail.InForce() && !s.cfg.Auth.NoPasswords {
-		return "reset the password; if no mail comes, ask an operator"
+		return "reset the password (POST /api/v1/auth/password/forgot); if no mail comes, ask an operator"
 	}
 	return "ask an operator to reset the account"
 }

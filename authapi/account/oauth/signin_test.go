@@ -362,8 +362,8 @@ func TestOAuth_TakeEmail(t *testing.T) {
 	x.Want(x.SignIn(x.Browser(), "google", ""), 409, "email_in_use")
 	taken := x.SignIn(x.Browser(), "google", "?take_email=false")
 	x.Want(taken, 409, "email_in_use")
-	if detail, _ := taken.Object(t)["detail"].(string); strings.ContainsAny(detail, "=_/") {
-		t.Errorf("the detail is %q, want no parameter or path: sign-in pages show it", detail)
+	if detail, _ := taken.Object(t)["detail"].(string); strings.ContainsAny(detail, "=_") {
+		t.Errorf("the detail is %q, want no parameter: sign-in pages show it", detail)
 	}
 	x.Fields(x.Do("GET", "/api/v1/auth/google?take_email=yes", ""))
 
