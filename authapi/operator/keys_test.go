@@ -79,7 +79,7 @@ func TestOperator_RevokesKeys(t *testing.T) {
 	works(maker["key"].(string), 401)
 	works(child["key"].(string), 401)
 	works(kept[0], 200)
-	if event := e.Events(p.Token, "?event=api_key.revoked")[0]; event["actor"].(object)["type"] != "operator" || event["detail"].(object)["note"] != "leaked" {
+	if event := e.EveryEvent(map[string]string{"event": "api_key.revoked"}).Data[0]; event.Actor.Type != "operator" || event.Detail["note"] != "leaked" {
 		t.Errorf("event %v", event)
 	}
 	if _, err := e.Server.RevokeKey(t.Context(), apitest.Operator, expiring["id"].(string), ""); err != nil {

@@ -70,7 +70,7 @@ func TestOperator_DisablesAndEnables(t *testing.T) {
 	if got := apitest.EventNames(events); !slices.Equal(got, []string{"user.enabled", "user.disabled", "user.registered"}) {
 		t.Errorf("events = %q", got)
 	}
-	if ev := events[1]; ev["actor"].(object)["type"] != "operator" || ev["ip"] != "10.0.0.9" || ev["detail"].(object)["note"] != "left the company" {
+	if ev := e.EveryEvent(map[string]string{"event": "user.disabled"}).Data[0]; ev.Actor.Type != "operator" || *ev.IP != "10.0.0.9" || ev.Detail["note"] != "left the company" {
 		t.Errorf("event = %v", ev)
 	}
 	for _, name := range []string{"nobody", "usr_none", "", "a@b", "no such name"} {
