@@ -149,11 +149,18 @@ func TestApplications_HTTP2RollingRestart_Long(t *testing.T) {
 // startHTTP2Node starts a single node from `sluice init --http2` with these live settings. Its certificate is tls.crt in its directory.
 func startHTTP2Node(t *testing.T, settings string) *harness.Cluster {
 	t.Helper()
+	return startHTTP2Program(t, harness.Binary(), settings)
+}
+
+// startHTTP2Program is startHTTP2Node with another program than the one under test.
+func startHTTP2Program(t *testing.T, program, settings string) *harness.Cluster {
+	t.Helper()
 	c := harness.NewInitCluster(t)
+	c.Program = program
 	harness.SelfSigned(t, c.Dir)
 	c.Cmd.Env = append(c.Cmd.Env, "SLUICE_HTTP__TLS_CERT="+filepath.Join(c.Dir, "tls.crt"), "SLUICE_HTTP__TLS_KEY="+filepath.Join(c.Dir, "tls.key"))
 	peer := harness.LoopbackAt(c.InitPeerPort(1))
-	harness.RunInit(t, "--http2", "--dir", c.Dir, "--listen", harness.LoopbackAt(c.Port), "--nodes", peer)
+	harness.RunInitWith(t, program, "--http2", "--dir", c.Dir, "--listen", harness.LoopbackAt(c.Port), "--nodes", peer)
 	c.StartFolder(t, filepath.Join(c.Dir, strings.ReplaceAll(peer, ":", "_")))
 	c.URLs[0] = "https://" + harness.LoopbackAt(c.Port)
 	(&harness.HTTPSSite{Control: harness.Control{Cluster: c, T: t}}).WaitReady(1)
