@@ -66,8 +66,9 @@ func TestUpgrade_UnknownConditions_Long(t *testing.T) {
 	newer.ApplySettings(t, documents["token_prices"])
 	newer.Run(1, "backup", "--out", backup)
 	newer.End(syscall.SIGTERM, 1)
-	c.WantFailure(t, 1, needsLevel, "restore", backup, "--force", "--yes-replace", c.ClusterID(1))
-	c.WantFailure(t, 3, needsLevel, "restore", backup, "--force", "--yes-replace", c.ClusterID(1))
+	const backupLevel = "level 14" // that of the cluster which wrote it
+	c.WantFailure(t, 1, backupLevel, "restore", backup, "--force", "--yes-replace", c.ClusterID(1))
+	c.WantFailure(t, 3, backupLevel, "restore", backup, "--force", "--yes-replace", c.ClusterID(1))
 	c.MakeLeader(3)
 	harness.WriteExample(t, followed, documents["token_prices"])
 	awaitFileRefusal(c, 3, "token_prices")
