@@ -179,14 +179,16 @@ type frameScanner struct {
 func (s *frameScanner) next(p []byte) (f frame, rest []byte, ok bool) {
 	skipped := min(s.skip, len(p))
 	s.skip, p = s.skip-skipped, p[skipped:]
-	if p = s.fill(p, frameHeaderLength); s.filled < frameHeaderLength {
+	p = s.fill(p, frameHeaderLength)
+	if s.filled < frameHeaderLength {
 		return f, nil, false
 	}
 	const reserved = 1 << 31
 	h := s.start[:]
 	f = frame{length: int(binary.BigEndian.Uint32(h) >> 8), kind: h[3], flags: h[4], stream: binary.BigEndian.Uint32(h[5:]) &^ reserved}
 	if f.kind == frameWindowUpdate && f.length == 4 {
-		if p = s.fill(p, len(h)); s.filled < len(h) {
+		p = s.fill(p, len(h))
+		if s.filled < len(h) {
 			return f, nil, false
 		}
 		f.increment = binary.BigEndian.Uint32(h[frameHeaderLength:]) &^ reserved

@@ -166,7 +166,8 @@ func (s *Stream) beginWrite(size int) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	if s.expired = s.expired || s.isLateLocked(now); s.expired {
+	s.expired = s.expired || s.isLateLocked(now)
+	if s.expired {
 		return os.ErrDeadlineExceeded
 	}
 	s.writing = true
