@@ -139,8 +139,8 @@ func (c *Client) Download(ctx context.Context, call adminapi.Call[url.Values, io
 
 // Do sends in as JSON and decodes the answer into out. A nil in sends no body, and a nil out discards the answer.
 //
-// If the node refuses the input, the error is a *shell.UsageError, or a *config.ConfigError if the node names the places of
-// the mistakes. Any other refusal is a *web.AdminProblem.
+// If the node names the places of mistakes in the input, the error is a *config.ConfigError. Any other refusal is a
+// *web.AdminProblem, which a *shell.UsageError wraps if the node refuses the input.
 func (c *Client) Do(ctx context.Context, to Target, query url.Values, in, out any) (err error) {
 	var body []byte
 	kind := ""
@@ -296,7 +296,7 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 		return nil, wrong
 	}
 	if problem.Status == http.StatusBadRequest || problem.Status == http.StatusUnprocessableEntity {
-		return nil, shell.Usagef("%s", problem.Error())
+		return nil, shell.Usagef("%w", problem)
 	}
 	if problem.Status == http.StatusUnauthorized {
 		return nil, c.adviseLogin(problem)

@@ -44,12 +44,14 @@ func (env Env) Variable(name string) string {
 func (env Env) InImage() bool { return env.Variable("IN_SLUICE_IMAGE") != "" }
 
 // UsageError is a mistake in the command line that the parser cannot see. It ends the program with the code for wrong usage.
-type UsageError struct{ message string }
+type UsageError struct{ err error }
 
-func (e *UsageError) Error() string { return e.message }
+func (e *UsageError) Error() string { return e.err.Error() }
 
-// Usagef returns a *[UsageError] with a formatted message.
-func Usagef(format string, args ...any) error { return &UsageError{fmt.Sprintf(format, args...)} }
+func (e *UsageError) Unwrap() error { return e.err }
+
+// Usagef returns a *[UsageError] with a formatted message. It wraps the operand of %w, as [fmt.Errorf] does.
+func Usagef(format string, args ...any) error { return &UsageError{fmt.Errorf(format, args...)} }
 
 // Warn prints a warning, unless it is "". It uses standard error, so that a script can still capture the command's result.
 func Warn(env Env, warning string) {
