@@ -17,6 +17,8 @@ type Audience struct {
 	Issuer, Name string
 	// Routes is the result of [issuer.Settings.RoutesOf].
 	Routes []string
+	// Seller is the id of the organization whose owners the tokens name, or "".
+	Seller string
 
 	everywhere bool
 	kind       string // of a Caller
@@ -31,7 +33,7 @@ func (set *Set) UseIssuers(list []issuer.Settings) {
 			if slices.Index(s.Audience, name) < i {
 				continue
 			}
-			a := Audience{Issuer: s.Issuer, Name: name, Routes: slices.Clone(s.RoutesOf(name)), kind: ForeignTokens}
+			a := Audience{Issuer: s.Issuer, Name: name, Routes: slices.Clone(s.RoutesOf(name)), Seller: s.Seller, kind: ForeignTokens}
 			a.everywhere = a.Routes == nil || slices.Contains(a.Routes, issuer.All)
 			if s.Seller != "" {
 				a.kind = OwnersTokens

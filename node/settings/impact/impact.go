@@ -20,6 +20,7 @@ import (
 // State is the part of the replicated state that refers to the settings.
 type State interface {
 	quota.Reader
+	Organization(id string) (*state.Organization, error)
 	Organizations(after string, limit int) ([]state.Organization, error)
 	Owners(organization, after string, limit, most int, match func(*state.Owner) bool) ([]state.Owner, string, error)
 	Owner(organization, id string) (*state.Owner, error)
@@ -49,11 +50,33 @@ func (c *Change) Notes() ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	notes := slices.Concat(c.planNotes(n), c.policyNotes(n), c.accessNotes(n, c.routes()), c.riskNotes(), selfService)
+	sellers, err := c.missingSellerNotes()
+	if err != nil {
+		return nil, err
+	}
+	notes := slices.Concat(sellers, c.planNotes(n), c.policyNotes(n), c.accessNotes(n, c.routes()), c.riskNotes(), selfService)
 	if n.partial && c.Before != nil {
 		notes = append(notes, fmt.Sprintf("Not all customers could be read within %s, so the change may affect more of them", c.Timeout))
 	}
 	return notes, nil
+}
+
+// missingSellerNotes names each issuer whose seller does not exist. A check of the file cannot know that.
+func (c *Change) missingSellerNotes() (notes []string, err error) {
+	for _, a := range c.After.Audiences() {
+		if a.Seller == "" || a.Seller == state.DefaultOrgID { // the default organization is stored only at its first use
+			continue
+		}
+		org, err := c.State.Organization(a.Seller)
+		if err != nil {
+			return nil, fmt.Errorf("read the seller %s: %w", a.Seller, err)
+		}
+		if org == nil || org.DeletedAt != 0 {
+			notes = append(notes, fmt.Sprintf("the seller %s of the issuer %s does not exist, so all tokens of that issuer get a 401. "+
+				"Write an id from `sluice org list` as its seller", a.Seller, a.Issuer))
+		}
+	}
+	return slices.Compact(notes), nil // an issuer can have several audiences
 }
 
 // loses reports whether the settings use a record before the change, and not after it.

@@ -1,0 +1,48 @@
+package clustertest_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"sluice/node"
+	"sluice/node/nodetest"
+	"sluice/raftfsm/state"
+)
+
+// withIssuer returns the replacement that adds an issuer with these further settings to the offer.
+func withIssuer(more string) []string {
+	return []string{"plans.basic =", `auth.issuers = [{ issuer = "https://a.example/", audience = "api", jwks_url = "http://127.0.0.1:1/keys"` + more + " }]\nplans.basic ="}
+}
+
+func ofSeller(id string) string { return `, claims.owner = "org", seller = "` + id + `"` }
+
+// preview returns the warnings about the first version with some texts replaced.
+func (s *seller) preview(replace ...string) []string {
+	s.t.Helper()
+	var plan node.SettingsApplied
+	text := strings.NewReplacer(replace...).Replace(s.text)
+	nodetest.Exchange(s.t, "POST", s.url("/settings/check"), "", node.SettingsCheck{Text: &text}, &plan, 200)
+	return warnings(&plan)
+}
+
+// containing returns the notes that contain a text.
+func containing(notes []string, text string) []string {
+	return slices.DeleteFunc(notes, func(note string) bool { return !strings.Contains(note, text) })
+}
+
+func TestSettings_WarnOfAMissingSeller(t *testing.T) {
+	t.Parallel()
+	const unknown, missing = "org_01hzx3k5m8q9r2t4v6w8y0a1b2", "does not exist"
+	s := newSeller(t)
+	wantNotes(t, containing(s.preview(withIssuer("")...), missing))
+	wantNotes(t, containing(s.preview(withIssuer(ofSeller(s.org))...), missing))
+	wantNotes(t, containing(s.preview(withIssuer(ofSeller(state.DefaultOrgID))...), missing)) // it is stored at its first use
+
+	const want = "the seller " + unknown + " of the issuer https://a.example/ does not exist"
+	twoAudiences := withIssuer(ofSeller(unknown))
+	twoAudiences[1] = strings.Replace(twoAudiences[1], `"api"`, `["api", "web"]`, 1)
+	wantNotes(t, containing(s.preview(twoAudiences...), missing), want)
+	wantNotes(t, containing(s.apply(twoAudiences...), missing), want)
+	s.shows("/cluster", want)
+}
