@@ -46,3 +46,20 @@ func TestSettings_WarnOfAMissingSeller(t *testing.T) {
 	wantNotes(t, containing(s.apply(twoAudiences...), missing), want)
 	s.shows("/cluster", want)
 }
+
+func TestSettings_OwnersWithWorkingKeysAreNotRefused(t *testing.T) {
+	t.Parallel()
+	s := newSeller(t)
+	sold := withIssuer(ofSeller(s.org))
+	s.apply(sold...)
+	const chat, tokens = `30, plans = ["pro"]`, "no longer be identified by an issuer's token at the route"
+	onlyTokens := slices.Concat(sold, []string{chat, chat + `, require = { iss = "https://a.example/" }`})
+	wantNotes(t, containing(s.preview(onlyTokens...), "1 owner"), "1 owner is now refused at the route chat")
+	otherPlan := slices.Concat(sold, []string{chat, `30, plans = ["basic"]`})
+	wantNotes(t, containing(s.preview(otherPlan...), "1 owner"), "1 owner is now refused at the route chat", "1 owner is now admitted at the route chat")
+
+	wantNotes(t, containing(s.preview(withIssuer("")...), "1 owner"), "1 owner can "+tokens+" data,", "1 owner can "+tokens+"s chat and data,")
+	s.apply(withIssuer("")...)
+	s.call("big", "/chat", 200)
+	s.call("small", "/data", 200)
+}

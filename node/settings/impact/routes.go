@@ -64,23 +64,28 @@ func (c *Change) servedBefore(r *route.CompiledRoute) *route.CompiledRoute {
 
 // accessNotes says how many customers a route now refuses, now admits, or no longer counts.
 func (c *Change) accessNotes(n *counts, routes []routeChange) (notes []string) {
-	refused, admitted, uncounted := tallies{}, tallies{}, tallies{}
+	refused, withoutTokens, admitted, uncounted := tallies{}, tallies{}, tallies{}, tallies{}
 	for who, count := range n.customers {
-		var refusing, admitting, free []string
+		var refusing, onlyKeys, admitting, free []string
 		for _, r := range routes {
-			refuses, misses := c.access(who, r)
-			if refuses {
+			lost := c.access(who, r)
+			if lost.admission {
 				refusing = append(refusing, r.name)
+			} else if lost.tokens {
+				onlyKeys = append(onlyKeys, r.name)
 			}
 			if c.begunToAdmit(who, r) {
 				admitting = append(admitting, r.name)
 			}
-			if misses {
+			if lost.counting {
 				free = append(free, r.name)
 			}
 		}
 		if len(refusing) > 0 {
 			refused.add(routesText(refusing), who.kind, count)
+		}
+		if len(onlyKeys) > 0 {
+			withoutTokens.add(routesText(onlyKeys), who.kind, count)
 		}
 		if len(admitting) > 0 {
 			admitted.add(routesText(admitting), who.kind, count)
@@ -91,6 +96,9 @@ func (c *Change) accessNotes(n *counts, routes []routeChange) (notes []string) {
 	}
 	for _, at := range slices.Sorted(maps.Keys(refused)) {
 		notes = append(notes, n.phrase(refused[at], "is", "are")+" now refused at "+at)
+	}
+	for _, at := range slices.Sorted(maps.Keys(withoutTokens)) {
+		notes = append(notes, n.phrase(withoutTokens[at], "can", "can")+" no longer be identified by an issuer's token at "+at+", but keys still work there")
 	}
 	for _, at := range slices.Sorted(maps.Keys(admitted)) {
 		notes = append(notes, n.phrase(admitted[at], "is", "are")+" now admitted at "+at)
@@ -122,8 +130,16 @@ func (c *Change) begunToAdmit(who customer, r routeChange) bool {
 	return r.served != nil && !admits(r.served, c.Before) && admits(r.after, c.After)
 }
 
-// access reports whether a route begins to refuse a customer's live requests, and whether it stops counting them.
-func (c *Change) access(who customer, r routeChange) (refused, uncounted bool) {
+// losses says what a customer's live requests lose at one route.
+type losses struct {
+	admission bool
+	// tokens means that only an issuer's tokens stop passing as the owner's. No record says which owners use tokens.
+	tokens   bool
+	counting bool // by a quota or a balance
+}
+
+// access returns what a customer loses at a route.
+func (c *Change) access(who customer, r routeChange) (lost losses) {
 	kinds := who.callerKinds(cmp.Or(c.Before, c.After))
 	before, oldPlan, plan := r.before, "", who.planIn(c.After)
 	if c.Before != nil {
@@ -140,10 +156,17 @@ func (c *Change) access(who customer, r routeChange) (refused, uncounted bool) {
 			caller.Kind = who.callerIn(c.After)
 		}
 		payment, admitted := r.after[caller]
-		refused = refused || !admitted
-		uncounted = uncounted || was == policy.Counted && payment == policy.Uncounted
+		_, keysPass := r.after[policy.Caller{Kind: policy.OwnersKeys, Plan: plan, Method: caller.Method}]
+		switch {
+		case admitted:
+			lost.counting = lost.counting || was == policy.Counted && payment == policy.Uncounted
+		case caller.Kind == policy.OwnersTokens && keysPass:
+			lost.tokens = true
+		default:
+			lost.admission = true
+		}
 	}
-	return refused, uncounted
+	return lost
 }
 
 func routesText(names []string) string {
