@@ -242,3 +242,40 @@ func TestSuspension_WarnsOfTheWayBack(t *testing.T) {
 	s.setList(&[]string{})
 	want(busy)
 }
+
+func TestSuspension_NamesOtherOrganizationsThatPass(t *testing.T) {
+	t.Parallel()
+	s := openShop(t, &[]string{"notes:read"}, nil)
+	p, colleague := s.Register(), s.Register()
+	first, second, suspended := s.Team(p), s.Team(p), s.Team(p)
+	s.Join(colleague, first, state.RoleMember)
+	s.Join(colleague, second, state.RoleMember)
+	s.disable(suspended, false)
+	want := func(named ...string) {
+		t.Helper()
+		_, got := s.disable(first, true)
+		_, list, _ := strings.Cut(got, "other organizations")
+		list, _, _ = strings.Cut(list, "\n")
+		for _, org := range []string{first, second, suspended, p.Org, colleague.Org, state.DefaultOrgID} {
+			if n := strings.Count(list, org); n > 1 || (n == 1) != slices.Contains(named, org) {
+				t.Errorf("got the warning %q, want it to name %q, each once", got, named)
+				return
+			}
+		}
+	}
+	want(p.Org, second, colleague.Org)
+
+	// A new organization has no plan, so only an existing one can pass.
+	s.live.Routes = []authapi.Route{{Name: "app", PathPrefix: "/app", Rules: []authapi.RouteRule{{Methods: []string{"*"}, Plans: []string{"pro"}, Cost: 1}}}}
+	s.setList(s.live.SelfServiceScopes)
+	want()
+	s.Cluster.PutOrganization(state.Organization{ID: second, Name: "second", CreatedAt: 1, Plan: "pro"})
+	want(second)
+
+	for range 10 {
+		s.Cluster.PutOrganization(state.Organization{ID: s.Team(p), Name: "further", CreatedAt: 1, Plan: "pro"})
+	}
+	if _, got := s.disable(first, true); strings.Count(got, "org_") != 1+5 || !strings.Contains(got, "and more") {
+		t.Errorf("got the warning %q, want five organizations, and a hint at more", got)
+	}
+}

@@ -40,6 +40,12 @@ const (
 	maxCountedHolds   = 200_000 // of all organizations, with those that have ended
 )
 
+// These bound the warning about the members' other organizations.
+const (
+	maxReadMemberships    = 10_000
+	maxNamedOrganizations = 5 // the warning travels in a header
+)
+
 // DisableOrganization suspends an organization. A dry run changes nothing. It returns a 409 for the default organization.
 func (s *Sellers) DisableOrganization(ctx context.Context, by Operator, id string, dryRun bool, note string) (Suspension, error) {
 	return inOrganization(ctx, s, id, note, func(ctx context.Context, org *state.Organization) (_ Suspension, err error) {
@@ -52,6 +58,7 @@ func (s *Sellers) DisableOrganization(ctx context.Context, by Operator, id strin
 			}
 		}
 		members, err := s.service.state.MembersOf(org.ID, "", maxCountedMembers)
+		Warn(ctx, s.service.otherOrganizationsWarning(org.ID, members)...)
 		Warn(ctx, s.service.returnWarning(org.ID, members)...)
 		stops := Stops{Members: len(members), Complete: err == nil}
 		s.service.countStops(org, &stops)
@@ -166,12 +173,64 @@ func (s *Service) countHolds(org string, stops *Stops) (complete bool) {
 	return err == nil && read < maxCountedHolds
 }
 
+// otherOrganizationsWarning names the organizations through which the members of a disabled one still get in.
+func (s *Service) otherOrganizationsWarning(org string, members []state.Membership) []string {
+	set := s.settings.Live()
+	var ids []string
+	read := 0
+	for _, m := range members {
+		if len(ids) > maxNamedOrganizations || read >= maxReadMemberships {
+			break
+		}
+		memberships := s.usableMemberships(m.UserID)
+		read += len(memberships)
+		for _, other := range memberships {
+			// The default organization cannot be disabled, and its members are the operator's staff.
+			skipped := other.OrganizationID == org || other.OrganizationID == state.DefaultOrgID || slices.Contains(ids, other.OrganizationID)
+			if !skipped && s.getsIn(set, other) {
+				ids = append(ids, other.OrganizationID)
+			}
+		}
+	}
+	if ids == nil {
+		return nil
+	}
+	named := strings.Join(ids[:min(len(ids), maxNamedOrganizations)], ", ")
+	if len(ids) > maxNamedOrganizations {
+		named += " and more"
+	}
+	return []string{fmt.Sprintf("%s: its members still get in through their other organizations (%s): "+
+		"run `sluice org disable` for each one that belongs to the same customer", org, named)}
+}
+
+// usableMemberships returns the memberships of a user who can sign in. An error only loses a warning, so it returns none then.
+func (s *Service) usableMemberships(userID string) []state.Membership {
+	user, err := s.state.User(userID)
+	if err != nil || user == nil || user.DisabledAt != 0 {
+		return nil
+	}
+	memberships, _ := s.state.MembershipsOf(userID)
+	return memberships
+}
+
+// getsIn reports whether a member's session passes a route that needs a credential. Without routes, it passes checks without a scope.
+func (s *Service) getsIn(set *policy.Set, m state.Membership) bool {
+	org, err := s.state.Organization(m.OrganizationID)
+	if err != nil || org == nil || org.DisabledAt != 0 {
+		return false
+	}
+	payer := set.MemberPayer(m.UserID, org)
+	member := &policy.Holder{Plan: payer.Plan(), Role: m.Role, SelfService: payer.IsSelfService()}
+	return len(set.Routes()) == 0 || guardedRoutesOf(set, member) != nil
+}
+
 // returnWarning says so if a member of a disabled organization could get in again through a new one.
 func (s *Service) returnWarning(org string, members []state.Membership) []string {
 	set := s.settings.Live()
 	passes := "every check that asks for no scope"
 	if len(set.Routes()) > 0 {
-		routes := newcomersRoutes(set)
+		newcomer := &policy.Holder{Plan: policy.PlanNone, Role: state.RoleOwner, SelfService: set.IsSelfService(nil)}
+		routes := guardedRoutesOf(set, newcomer)
 		if routes == nil {
 			return nil
 		}
@@ -193,23 +252,17 @@ func (s *Service) returnWarning(org string, members []state.Membership) []string
 
 // canCreateOrganization reports whether a member can sign in to another organization. Only such a session can create one.
 func (s *Service) canCreateOrganization(m state.Membership) bool {
-	user, err := s.state.User(m.UserID)
-	if err != nil || user == nil || user.DisabledAt != 0 {
-		return false
-	}
-	memberships, _ := s.state.MembershipsOf(m.UserID) // an error only loses the warning
-	return slices.ContainsFunc(memberships, func(other state.Membership) bool {
+	return slices.ContainsFunc(s.usableMemberships(m.UserID), func(other state.Membership) bool {
 		disabled, _ := cluster.OrganizationDisabled(s.state, other.OrganizationID)
 		return other.OrganizationID != m.OrganizationID && !disabled
 	})
 }
 
-// newcomersRoutes returns the sorted names of the routes that need a credential, and admit the owner of a new organization.
-func newcomersRoutes(set *policy.Set) (names []string) {
-	owner := &policy.Holder{Plan: policy.PlanNone, Role: state.RoleOwner, SelfService: set.IsSelfService(nil)}
+// guardedRoutesOf returns the sorted names of the routes that need a credential, and admit this holder.
+func guardedRoutesOf(set *policy.Set, holder *policy.Holder) (names []string) {
 	for _, r := range set.Routes() {
 		r.EachRule(func(_ []string, rule *route.Rule) {
-			unmet, _ := policy.Unmet(set, owner, rule)
+			unmet, _ := policy.Unmet(set, holder, rule)
 			if !rule.Anonymous && unmet == policy.NeedsNothing {
 				names = append(names, r.Name)
 			}
