@@ -57,7 +57,8 @@ func TestTakeover_Messages(t *testing.T) {
 	}
 }
 
-// The warning must name exactly what app writes and the new route lacks. It must come once, and its cure must end it.
+// The warning must name exactly what app writes and the new route lacks, but no limit for visitors if the new route admits none.
+// It must come once, and its cure must end it.
 func TestTakeover_GeneratedPairs(t *testing.T) {
 	t.Parallel()
 	settings := []struct{ name, above, own string }{
@@ -66,13 +67,16 @@ func TestTakeover_GeneratedPairs(t *testing.T) {
 		{"cors", "{ origins = ['https://a.example'], credentials = true }", "{ origins = ['https://b.example'] }"}, {"basic_limit", "false", "true"},
 	}
 	methods := [][]string{{"*"}, {"GET"}, {"POST"}, {"GET", "POST", "PURGE"}}
-	rules := func(list []string) string { return "rules = [{ methods = ['" + strings.Join(list, "', '") + "'] }]\n" }
+	rules := func(list []string, public bool) string {
+		return fmt.Sprintf("rules = [{ methods = ['%s'], anonymous = %t }]\n", strings.Join(list, "', '"), public)
+	}
 	own := loadWith(t, "", "SLUICE_EDITION=2027")
 	for seed := range uint64(200) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		const upstream = "upstream = 'http://127.0.0.1:1'\n"
 		ofAbove, ofNew, hasParent := methods[random.IntN(4)], methods[random.IntN(4)], random.IntN(3) == 0
-		above := "[[routes]]\nname = 'app'\npath = '/'\n" + upstream + rules(ofAbove)
+		public := random.IntN(2) == 0
+		above := "[[routes]]\nname = 'app'\npath = '/'\n" + upstream + rules(ofAbove, true)
 		added := "[[routes]]\nname = 'new'\n" + upstream + []string{"path = '/a'\n", "path = '/a/{id}'\n", "path = '/'\nexact = true\n"}[random.IntN(3)]
 		want := map[string]bool{}
 		for _, s := range settings {
@@ -85,12 +89,13 @@ func TestTakeover_GeneratedPairs(t *testing.T) {
 			}
 			want[s.name] = written && !repeated && !hasParent
 		}
+		want["anonymous_limit"] = want["anonymous_limit"] && public
 		cured := added + "parent = 'app'\n"
 		if hasParent {
 			added = cured
 		}
 		if inherits := hasParent && random.IntN(2) == 0; !inherits {
-			added += rules(ofNew)
+			added += rules(ofNew, public)
 		}
 		got := strings.Join(changeFindings(t, own, takeoverTitle, above, above+added), "\n")
 		for name, lost := range want {

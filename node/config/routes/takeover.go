@@ -85,12 +85,18 @@ func (w Written) lostSettings(t takeover, next Written) (lost []string) {
 		case written[name], slices.Contains(ownFields, name), slices.Contains(has, v):
 		case w.Origins.Omitted(Key(t.from.Index) + "." + v.Key), next.Origins.Omitted(Key(t.kept) + "." + v.Key):
 		case strings.HasPrefix(name, "upstream") && r.hasOtherUpstream(&old): // such as the secret of that upstream
+		case name == "anonymous_limit" && !r.admitsVisitors():
 		case (name == "upstream" || name == "upstreams") && r.gateway():
 		default:
 			lost = append(lost, v.Key+" = "+v.Text)
 		}
 	}
 	return lost
+}
+
+// admitsVisitors reports whether a request can pass without a credential.
+func (r *Entry) admitsVisitors() bool {
+	return slices.ContainsFunc(r.Rules, func(rule Rule) bool { return rule.Anonymous })
 }
 
 // hasOtherUpstream reports whether r names an upstream that other lacks.
