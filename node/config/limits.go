@@ -315,11 +315,12 @@ func (r RuleConfig) rule() (limiter.Rule, error) {
 	return rule, nil
 }
 
-// Rules returns the enforced limits of a valid configuration by their keys.
+// Rules returns the enforced limits of a valid configuration by their names for people. It lists a counter that routes share once.
 func (c *Config) Rules() map[string]limiter.Rule {
 	rules := map[string]limiter.Rule{}
 	for _, p := range c.policies() {
-		if rule, err := p.rule.rule(); err == nil && !p.shadow {
+		rule, err := p.rule.rule()
+		if err == nil && !p.shadow && !p.inherited {
 			rules[p.title] = rule
 		}
 	}

@@ -49,9 +49,11 @@ type PolicyConfig struct {
 // namedPolicy is a limit of the configuration, with its key.
 type namedPolicy struct {
 	key    string
-	title  string // the key, and the name if the key lacks it
+	title  string // for people, and unique: it has the name if the key lacks it
 	rule   RuleConfig
 	shadow bool
+	// inherited is true for a route's limit that uses the counter of the route's parent.
+	inherited bool
 	// account is true if the limit counts by key, owner, user or organization, and by nothing that strangers choose.
 	account bool
 }
@@ -74,13 +76,14 @@ func (c *Config) policies() []namedPolicy {
 	for _, name := range slices.Sorted(maps.Keys(c.Plans)) {
 		add("plans."+name, c.Plans[name], true)
 	}
-	for i := range c.Routes {
+	for i, r := range routes.API(c.Routes) {
 		if own := c.Routes[i].AnonymousLimit; own.IsSet() {
 			rule := RuleConfig{Limit: own.Limit, Window: own.Window, Algorithm: "sliding_window"}
 			if own.Window.IsPeriod() {
 				rule.Algorithm = "fixed_window"
 			}
-			add(routes.Key(i)+".anonymous_limit", rule, false)
+			key := routes.Key(i) + ".anonymous_limit"
+			list = append(list, namedPolicy{key: key, title: c.anonymousLimitTitle(i), rule: rule, inherited: r.Inherited.AnonymousLimit})
 		}
 	}
 	for i, p := range l.Policies {
@@ -92,9 +95,19 @@ func (c *Config) policies() []namedPolicy {
 			return slices.ContainsFunc(p.By, func(d string) bool { return slices.Contains(dimensions, d) })
 		}
 		account := by("key", "owner", "user", "organization") && !by("address") && !p.byChoice()
-		list = append(list, namedPolicy{key, fmt.Sprintf("%s (%s)", key, p.Name), p.RuleConfig, p.Shadow, account})
+		list = append(list, namedPolicy{key: key, title: fmt.Sprintf("%s (%s)", key, p.Name), rule: p.RuleConfig, shadow: p.Shadow, account: account})
 	}
 	return list
+}
+
+// anonymousLimitTitle names the anonymous_limit of the route i. A name that comes from the path can be empty, or that of several routes.
+func (c *Config) anonymousLimitTitle(i int) string {
+	r := &c.Routes[i]
+	same := func(other routes.Entry) bool { return other.Name == r.Name }
+	if r.Name == "" || slices.ContainsFunc(c.Routes[:i], same) || slices.ContainsFunc(c.Routes[i+1:], same) {
+		return fmt.Sprintf("%s.anonymous_limit (%s%s)", routes.Key(i), r.Host, r.Path)
+	}
+	return "routes." + r.Name + ".anonymous_limit"
 }
 
 var policyName = regexp.MustCompile(`^[a-z0-9_-]{1,63}$`)
