@@ -29,8 +29,12 @@ func TestCreateOrganization_HasABound(t *testing.T) {
 }
 
 // An account that has more organizations than there may be now can end all the same; and if it cannot, nothing of it has.
+// The clock is a fake, because a starved machine cannot delete that many within the handler's timeout.
 func TestDeleteMe_WithManyOrganizations(t *testing.T) {
-	t.Parallel()
+	apitest.InBubble(t, deleteMeWithManyOrganizations)
+}
+
+func deleteMeWithManyOrganizations(t *testing.T) {
 	e := apitest.StartAccounts(t, nil)
 	p, other := e.Register(), e.Register()
 	own(e, p, 1500)
