@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"sluice/bench/internal/wire"
+	"sluice/limiter/longtest"
 )
 
 func TestSearch_FindsTheHighestRate(t *testing.T) {
@@ -95,13 +96,53 @@ func TestFindMax_AddsConnections(t *testing.T) {
 	}
 }
 
-// TestLoad_TellsBusyConnections has a target that would take any rate, and too few connections for it.
+// busyLoad has too few connections for its rate, if the target takes 100 ms.
+func busyLoad(target string, length time.Duration) Load {
+	return Load{
+		Targets: []string{target}, Scenario: "verify-key", APIKeys: []string{"sk_test_x"}, Rates: []float64{200}, Duration: length,
+		Warmup: -1, Concurrency: 2, Seed: 1,
+	}
+}
+
+const busyConnections = "all 2 connections were busy, and responses took no longer than before: raise --concurrency"
+
+// TestLoad_TellsBusyConnections makes up the times of the responses, so that a stall cannot change the verdict.
 func TestLoad_TellsBusyConnections(t *testing.T) {
 	t.Parallel()
-	report, err := Load{
-		Targets: []string{slowServer(t, 100*time.Millisecond)}, Scenario: "verify-key", APIKeys: []string{"sk_test_x"}, Rates: []float64{200}, Duration: time.Second,
-		Warmup: -1, Concurrency: 2, Seed: 1,
-	}.Run(t.Context())
+	const idle, sent, due = 100 * time.Millisecond, 20, 200
+	for service, overloaded := range map[time.Duration]bool{idle: false, 149 * time.Millisecond: false, 151 * time.Millisecond: true} {
+		t.Run(service.String(), func(t *testing.T) {
+			t.Parallel()
+			l, err := busyLoad("http://127.0.0.1:1", time.Second).withDefaults()
+			if err != nil {
+				t.Fatal(err)
+			}
+			g, err := newGenerator(l)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer g.close()
+			g.calm = micros(float64(idle))
+			for range sent {
+				g.lanes[0].note(0, 0, 0, 0, int64(service), outcome{})
+			}
+			c := newCollector(g)
+			c.collect(g, 1)
+			step := c.step(g, due, 1, passed{seconds: 1, sending: 1, unsent: due - sent, client: ClientSide{Connections: 2, InUse: 2, Waited: due - 2}})
+			got := strings.Join(step.remarks("step 1"), "\n")
+			if strings.Contains(got, busyConnections) == overloaded || strings.Contains(got, "OVERLOADED") != overloaded {
+				t.Errorf("got %q, want the target to be blamed: %t", got, overloaded)
+			}
+		})
+	}
+}
+
+// TestLoad_TellsBusyConnections_Long has a target that would take any rate. In a step of this length, a stall raises the mean time of
+// a response by a third at most, which is less than [SlowerBy].
+func TestLoad_TellsBusyConnections_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	report, err := busyLoad(slowServer(t, 100*time.Millisecond), 4*longtest.Stall).Run(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,7 +150,7 @@ func TestLoad_TellsBusyConnections(t *testing.T) {
 	if err := report.WriteText(&text); err != nil {
 		t.Fatal(err)
 	}
-	if !strings.Contains(text.String(), "all 2 connections were busy, and responses took no longer than before: raise --concurrency") || strings.Contains(text.String(), "OVERLOADED") {
+	if !strings.Contains(text.String(), busyConnections) || strings.Contains(text.String(), "OVERLOADED") {
 		t.Errorf("got\n%s", text.String())
 	}
 	for _, want := range []string{"1 key, this machine's address, uniform", "1 target, size of the cluster not known"} {
