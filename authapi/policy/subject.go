@@ -139,10 +139,11 @@ func (s Subject) named() (Subject, error) {
 
 // ExplainKey returns out with the buckets that count the requests of an API key.
 func (set *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, a Account) (Subject, error) {
-	var made keyLimits
+	var made keyLimits // the memory of the limits below, which a request builds in the same way
 	key := KeyOf(k, a)
 	key.Tenant = TenantOf(limits, a.Organization.Tenant())
 	payer := set.KeyPayer(key)
+	// p is the key's own limit, or else its plan's. ceiling is the plan's, if that caps an own limit with another window or algorithm.
 	p, ceiling := made.of(&payer, a.Now.UnixMilli())
 	group := payer.group
 	out.CountedOwner = payer.countedOwner()
@@ -162,10 +163,12 @@ func (set *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, a Accoun
 	if ceiling != nil {
 		out.Buckets = append(out.Buckets, bucketOf(limits, ceiling, planSource, []byte(payer.key), payer.tenant()))
 	}
-	if own := made.ownApart(set, &payer, p); own != nil {
+	// A route can be free of the basic limit, but never of the key's own. So that may have a bucket beside the plan's.
+	own := made.ownApart(set, &payer, p)
+	if own != nil {
 		out.Buckets = append(out.Buckets, bucketOf(limits, own, sourceOf(payer.key), []byte(payer.key), payer.tenant()))
 	}
-	for i, l := range payer.narrower {
+	for i, l := range payer.narrower { // the own limits of the keys below the one that pays, down to k
 		child := made.child(set, &payer, i)
 		out.Buckets = append(out.Buckets, bucketOf(limits, child, sourceOf(l.KeyID), []byte(l.KeyID), payer.tenant()))
 	}
