@@ -67,7 +67,7 @@ func (b *Backend) serve(conn net.Conn) {
 			return
 		}
 		if req.Header.Get("Upgrade") == "websocket" {
-			// The accept is that of the key that openSocket sends.
+			// The accept is that of the key that OpenSocket sends.
 			io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n\r\n")
 			io.Copy(conn, r)
 			return

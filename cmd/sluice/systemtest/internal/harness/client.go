@@ -58,7 +58,7 @@ type Request struct {
 	Key     string // an API key
 	Address string // the client's, as a load balancer tells it
 	Header  map[string]string
-	Client  *http.Client // nil: plainClient
+	Client  *http.Client // nil: PlainClient
 }
 
 type Response struct {
@@ -247,7 +247,7 @@ func Passes(t *testing.T, url string, r Request) bool {
 	return false
 }
 
-// OpenSocket opens a WebSocket to the upstream of gatewayRoutes through url and wants it to echo. It closes with the test.
+// OpenSocket opens a WebSocket to the upstream of GatewayRoutes through url and wants it to echo. It closes with the test.
 func OpenSocket(t *testing.T, url, key, address string) net.Conn {
 	t.Helper()
 	conn, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))

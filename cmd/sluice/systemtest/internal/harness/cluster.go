@@ -34,11 +34,11 @@ type Cluster struct {
 	Stdout LockedBuffer
 	Stderr LockedBuffer
 
-	Program string // what startNode runs; "" for the usual program
+	Program string // what StartNode runs; "" for the usual program
 
 	mu     sync.Mutex
-	ByHand map[int]Process          // nodes that were started by startNode
-	Disks  map[int]*sluicetest.Disk // startNode runs these nodes on a disk that can be slowed
+	ByHand map[int]Process          // nodes that were started by StartNode
+	Disks  map[int]*sluicetest.Disk // StartNode runs these nodes on a disk that can be slowed
 }
 
 // Process is a node that was started by hand; done is closed when it has ended.
@@ -229,7 +229,7 @@ func (c *Cluster) Kill(t *testing.T, node int) {
 	}
 }
 
-// ConfigFile returns the path of a node's configuration. A node from `sluice init` has it in its own folder: see startFolder.
+// ConfigFile returns the path of a node's configuration. A node from `sluice init` has it in its own folder: see StartFolder.
 func (c *Cluster) ConfigFile(node int) string {
 	file := filepath.Join(c.Dir, fmt.Sprintf("node%d.toml", node))
 	if target, err := os.Readlink(file); err == nil {
@@ -244,7 +244,7 @@ func (c *Cluster) StartNode(t *testing.T, node int) *exec.Cmd {
 	return c.StartProgram(t, cmp.Or(c.Program, Binary()), node)
 }
 
-// StartProgram is startNode with another program than the one under test.
+// StartProgram is StartNode with another program than the one under test.
 func (c *Cluster) StartProgram(t *testing.T, program string, node int) *exec.Cmd {
 	t.Helper()
 	log, err := os.OpenFile(filepath.Join(c.Dir, fmt.Sprintf("node%d-by-hand.log", node)), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
@@ -330,7 +330,7 @@ func SharedCluster(t *testing.T) *Cluster {
 	return shared.cluster
 }
 
-// Wide lets the tests below ask as often as they like.
+// Wide has the variables that raise the basic limits so far that no test reaches them.
 var Wide = []string{"SLUICE_LIMITS__USER__LIMIT=100000000", "SLUICE_LIMITS__API_KEY__LIMIT=100000000"}
 
 // Leader asks the nodes who leads; 0 where nobody says so.

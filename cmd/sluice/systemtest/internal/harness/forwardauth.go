@@ -41,7 +41,7 @@ func Protect(t *testing.T, c *Cluster) *Protected {
 // ProxyKind is one kind of proxy in front of the application.
 type ProxyKind struct {
 	Name string
-	// Start runs it and gives its URL. hop is whether it stands behind another load balancer at proxyAddress.
+	// Start runs it and gives its URL. hop is whether it stands behind another load balancer at ProxyAddress.
 	Start   func(t *testing.T, p *Protected, hop bool) string
 	Program string // that has to be installed; "" for none
 	// silent: it has no way to give clients the headers of a check that passed.

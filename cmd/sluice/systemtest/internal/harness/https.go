@@ -77,13 +77,13 @@ type HTTPSSite struct {
 	Folders   []string
 }
 
-// NewHTTPSSite starts no node yet. Only siteName is in the authority's DNS. `sluice init` gets the further flags.
+// NewHTTPSSite starts no node yet. Only SiteName is in the authority's DNS. `sluice init` gets the further flags.
 func NewHTTPSSite(t *testing.T, nodes int, lifetime time.Duration, domains string, flags ...string) *HTTPSSite {
 	t.Helper()
 	return NewHTTPSSiteWith(t, Binary(), nodes, lifetime, domains, flags...)
 }
 
-// NewHTTPSSiteWith is newHTTPSSite with the `sluice init` of another program.
+// NewHTTPSSiteWith is NewHTTPSSite with the `sluice init` of another program.
 func NewHTTPSSiteWith(t *testing.T, program string, nodes int, lifetime time.Duration, domains string, flags ...string) *HTTPSSite {
 	t.Helper()
 	s := &HTTPSSite{Control: Control{NewInitCluster(t, "SLUICE_LIMITS__API_KEY__LIMIT=1000000"), t}, Roots: x509.NewCertPool()}
@@ -152,7 +152,7 @@ func (s *HTTPSSite) StartAll() {
 	}
 }
 
-// Handshake returns the verified certificate of siteName at an address.
+// Handshake returns the verified certificate of SiteName at an address.
 func (s *HTTPSSite) Handshake(address string) (*x509.Certificate, error) {
 	conn, err := tls.DialWithDialer(&net.Dialer{Timeout: GiveUpAfter}, "tcp", address, &tls.Config{ServerName: SiteName, RootCAs: s.Roots})
 	if err != nil {
@@ -213,7 +213,7 @@ func (s *HTTPSSite) WantOrders(want int64) {
 	}
 }
 
-// NewClient returns a client that verifies the certificate of siteName on a new connection for each request.
+// NewClient returns a client that verifies the certificate of SiteName on a new connection for each request.
 func (s *HTTPSSite) NewClient() *http.Client {
 	return &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{ServerName: SiteName, RootCAs: s.Roots}}}
 }

@@ -53,7 +53,7 @@ func StartInitCluster(t *testing.T, nodes int, variables ...string) *Cluster {
 	return StartInitClusterWith(t, nodes, "", variables...)
 }
 
-// StartInitClusterWith is startInitCluster with further sections at the end of each node's file.
+// StartInitClusterWith is StartInitCluster with further sections at the end of each node's file.
 func StartInitClusterWith(t *testing.T, nodes int, sections string, variables ...string) *Cluster {
 	t.Helper()
 	c := NewInitCluster(t, variables...)
@@ -129,7 +129,7 @@ func RunInit(t *testing.T, args ...string) {
 	RunInitWith(t, Binary(), args...)
 }
 
-// RunInitWith is runInit with another program than the one under test.
+// RunInitWith is RunInit with another program than the one under test.
 func RunInitWith(t *testing.T, program string, args ...string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), program, append([]string{"init"}, args...)...)

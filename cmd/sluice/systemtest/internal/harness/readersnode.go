@@ -24,7 +24,7 @@ func StartReadersNode(t *testing.T, variables ...string) ReadersNode {
 	return StartReadersNodeWith(t, []string{"--edition", "2027"}, variables...)
 }
 
-// StartReadersNodeWith is startReadersNode with other flags for init.
+// StartReadersNodeWith is StartReadersNode with other flags for init.
 func StartReadersNodeWith(t *testing.T, flags []string, variables ...string) ReadersNode {
 	t.Helper()
 	application := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -44,13 +44,13 @@ func (q SoldQuota) Policy() []string {
 	return fields
 }
 
-// Seller is a cluster in which one organization sells the soldQuotas.
+// Seller is a cluster in which one organization sells the SoldQuotas.
 type Seller struct {
 	Control
 	Account Account
 }
 
-// SoldVariables returns the variables that configure the routes and policies of soldQuotas, and any further ones.
+// SoldVariables returns the variables that configure the routes and policies of SoldQuotas, and any further ones.
 func SoldVariables(routes, policies []string) []string {
 	for _, q := range SoldQuotas {
 		routes = append(routes, fmt.Sprintf(`{ name = %q, path = "/%[1]s", rules = [{ methods = ["*"] }] }`, q.Name))
@@ -59,7 +59,7 @@ func SoldVariables(routes, policies []string) []string {
 	return []string{"SLUICE_ROUTES=[" + strings.Join(routes, ",") + "]", "SLUICE_LIMITS__POLICIES=[" + strings.Join(policies, ",") + "]"}
 }
 
-// StartSeller starts a cluster with soldVariables. It has no account yet.
+// StartSeller starts a cluster with SoldVariables. It has no account yet.
 func StartSeller(t *testing.T, nodes int, variables ...string) *Seller {
 	t.Helper()
 	// A power cut costs rates their open windows. These are short, so that only the quotas refuse.
@@ -104,7 +104,7 @@ type Meter struct {
 
 func (m *Meter) String() string { return fmt.Sprintf("%d/%s by %s", m.Limit, m.Window, m.By) }
 
-// Customer has each of the soldQuotas twice: as a key's own limit, and as an owner with two keys.
+// Customer has each of the SoldQuotas twice: as a key's own limit, and as an owner with two keys.
 type Customer []*Meter
 
 func (s *Seller) NewCustomer(node int) (c Customer) {
@@ -262,7 +262,7 @@ func (s *Seller) RunIntoDebt(node int, key APIKey) Object {
 	return MonthlyCheck(name, 100)
 }
 
-// WantDebt requires that the quota of runIntoDebt refuses for this month and the next two.
+// WantDebt requires that the quota of RunIntoDebt refuses for this month and the next two.
 func (s *Seller) WantDebt(node int, key APIKey, check Object) {
 	s.T.Helper()
 	res := Must(s.T, s.URLs[node-1], Request{Method: "POST", Path: "/api/v1/limits/check", Key: key.Secret, Body: check}, http.StatusOK)

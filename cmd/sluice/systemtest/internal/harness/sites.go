@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// ManualSite returns oneNodeSite for a cluster of three.
+// ManualSite returns OneNodeSite for a cluster of three.
 func ManualSite(t *testing.T) string {
 	t.Helper()
 	return ForThreeNodes(OneNodeSite(t))
