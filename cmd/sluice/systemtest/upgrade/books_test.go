@@ -171,17 +171,3 @@ func (s *subscriber) wantBooks() {
 	}
 	s.T.Logf("the balance, the period and the usage report agree on %d requests", admitted)
 }
-
-// wantSameContents waits until all nodes have the same data. It compares the sections too, because the content hash leaves some out.
-func wantSameContents(c harness.Control, when string) {
-	c.T.Helper()
-	harness.Eventually(c.T, 3*harness.ReadyWithin, when+": the nodes have the same contents", func() error {
-		want := c.Contents(c.T, 1)
-		for node := 2; node <= len(c.URLs); node++ {
-			if got := c.Contents(c.T, node); got.ContentHash != want.ContentHash || !slices.Equal(got.Sections, want.Sections) {
-				return fmt.Errorf("node%d has %v, and node1 has %v", node, got, want)
-			}
-		}
-		return nil
-	})
-}

@@ -39,6 +39,7 @@ func Offline(t *testing.T, args ...string) (stdout, stderr string, err error) {
 }
 
 type Contents struct {
+	Index       uint64 // of the last entry that the node had applied
 	ContentHash string `json:"content_hash"`
 	Sections    []struct {
 		Name    string
