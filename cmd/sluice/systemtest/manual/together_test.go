@@ -1,8 +1,11 @@
 package manual
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -44,6 +47,63 @@ func TestManual_AllGuidesInNodeFile_Long(t *testing.T) {
 		}
 		slices.Reverse(pages)
 	}
+}
+
+// startWithAllGuides starts a node from `sluice init` with all guides' lines. Each server that they name is the test's application.
+// The test's own address is a trusted proxy, and so must begin with a PROXY header.
+func startWithAllGuides(t *testing.T) *harness.Cluster {
+	t.Helper()
+	c := harness.NewInitCluster(t, "SLUICE_TRUSTED_PROXIES=127.0.0.1")
+	application, peer := harness.StartApplication(t), c.InitPeerPort(1)
+	harness.RunInit(t, "--edition", "2027", "--dir", c.Dir, "--listen", harness.LoopbackAt(c.Port), "--upstream", application)
+	text := allGuidesIn(t, "/etc/sluice/node.toml", string(harness.ReadFile(t, filepath.Join(c.Dir, "node.toml"))), readManual(t))
+	text = regexp.MustCompile(`((?:upstream|issuer|endpoint|\burl) = ")https?://[^/"]+`).ReplaceAllString(text, "${1}"+application)
+	text = strings.NewReplacer(
+		"smtp.example.com:587", strings.TrimPrefix(application, "http://"), "/var/backups/sluice", t.TempDir(),
+		"127.0.0.1:7100", harness.LoopbackAt(peer), "127.0.0.1:7101", harness.LoopbackAt(peer+1),
+		"127.0.0.1:7103", harness.LoopbackAt(c.Port+1), "127.0.0.1:1050", harness.LoopbackAt(c.Port+2),
+	).Replace(text)
+	file, err := harness.CompleteExample(t, text+fmt.Sprintf("\n[admin]\nlisten = %q\n", harness.LoopbackAt(peer+2)))
+	if err == nil {
+		err = os.Symlink(file, filepath.Join(c.Dir, "node1.toml"))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.URLs = []string{"http://" + harness.LoopbackAt(c.Port)}
+	c.StartNode(t, 1)
+	return c
+}
+
+// TestManual_AllGuidesInRunningNode_Long runs a node with all guides' lines for node.toml. A key passes at each route, and a stranger at none.
+func TestManual_AllGuidesInRunningNode_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	c, client := startWithAllGuides(t), harness.ClientAt("127.0.0.77")
+	harness.Eventually(t, 3*harness.ReadyWithin, "the node is ready", func() error {
+		if res, err := harness.Send(c.URLs[0], harness.Request{Path: "/readyz", Client: client}); err != nil || res.Status != http.StatusOK {
+			return fmt.Errorf("got %v and %v", res, err)
+		}
+		return nil
+	})
+	key := c.CreateKey(t, "first")
+	for _, path := range []string{"/orders", "/v1/chat/completions", "/next"} {
+		r := harness.Request{Method: "POST", Host: harness.PublicHost, Path: path, Client: client, Key: key}
+		if res := harness.Must(t, c.URLs[0], r, http.StatusOK); !strings.HasPrefix(string(res.Body), harness.ApplicationAnswer) {
+			t.Errorf("%s with a key: got %v, want the application's response", path, res)
+		}
+		r.Key = ""
+		harness.Must(t, c.URLs[0], r, http.StatusUnauthorized)
+		for _, host := range []string{"auth.example.com", "console.example.com"} {
+			r.Host = host
+			if res, err := harness.Send(c.URLs[0], r); err != nil || res.Status/100 != 4 {
+				t.Errorf("a stranger at %s%s: got %v and %v, want a refusal", host, path, res, err)
+			}
+		}
+	}
+	harness.Must(t, c.URLs[0], harness.Request{Host: "auth.example.com", Path: "/api/v1/auth/me", Client: client, Key: key}, http.StatusOK)
+	harness.Must(t, c.URLs[0], harness.Request{Host: "console.example.com", Path: "/console/", Client: client}, http.StatusOK)
+	c.Operate(t, 1, "cluster", "status")
 }
 
 // TestManual_AllGuidesInSettingsFile_Long applies all guides' lines for settings.toml at once. A stranger must pass exactly where a
