@@ -116,7 +116,8 @@ func (s *session) checkForwardAuth(ctx context.Context) error {
 	}
 	switch a := s.verify(ctx, s.Targets[0], 1000); a.outcome {
 	case unexpected:
-		return fmt.Errorf("the trials need this machine in trusted_proxies, and the routes in docs/operate/bench.md: a check has failed: %s", a)
+		return fmt.Errorf("the trials need this machine in trusted_proxies, the routes in docs/operate/bench.md, and no balancer that ends TLS: "+
+			"a check has failed: %s", a)
 	case admitted:
 		return errors.New("a check has passed although its balance is empty: the trials need this machine in trusted_proxies")
 	}

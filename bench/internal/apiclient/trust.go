@@ -29,26 +29,31 @@ func TLSConfig(t Trust, server string) *tls.Config {
 // ErrSecurePort is for plain HTTP to a port that wants TLS.
 var ErrSecurePort = errors.New("this port speaks TLS: use https://")
 
-// Explain returns err, or ErrSecurePort if plain requests to base ended without an answer because the port speaks TLS. If the
-// certificate is for other names, it adds the cure.
+// Explain returns err, or ErrSecurePort if plain requests to base ended without an answer because the port speaks TLS. It adds a
+// cure if the certificate is for other names, or if the target may have expected a PROXY header.
 func Explain(err error, base string) error {
 	mismatch, found := errors.AsType[x509.HostnameError](err)
 	if found && len(mismatch.Certificate.DNSNames) > 0 {
 		return fmt.Errorf("%w: pass a name from the certificate (%s) in --target", err, strings.Join(mismatch.Certificate.DNSNames, ", "))
 	}
-	address, plain := strings.CutPrefix(base, "http://")
-	if !plain || !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, syscall.ECONNRESET) {
+	if !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, syscall.ECONNRESET) {
 		return err
 	}
+	if address, plain := strings.CutPrefix(base, "http://"); plain && speaksTLS(address) {
+		return ErrSecurePort
+	}
+	return fmt.Errorf("%w: if the nodes have http.proxy_protocol and trust this machine, pass their balancer in --target", err)
+}
+
+// speaksTLS reports whether a handshake at host:port succeeds, with any certificate. The default port is 80.
+func speaksTLS(address string) bool {
 	if _, _, err := net.SplitHostPort(address); err != nil {
 		address = net.JoinHostPort(address, "80")
 	}
-	// Only whether there is a handshake counts, not whose certificate it shows.
 	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: 2 * time.Second}, Config: &tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS12}}
-	conn, failed := dialer.Dial("tcp", address)
-	if failed != nil {
-		return err
+	conn, err := dialer.Dial("tcp", address)
+	if err == nil {
+		conn.Close()
 	}
-	conn.Close()
-	return ErrSecurePort
+	return err == nil
 }

@@ -65,7 +65,7 @@ func (l *Load) unwantedRefusals(s *Step) string {
 	case scenario.needs.tokens:
 		cure = "raise limits.user"
 	case scenario.needs.addresses:
-		cure = "raise --addresses and add this machine to trusted_proxies"
+		cure = "raise --addresses, add this machine to trusted_proxies, and avoid a balancer that ends TLS"
 	}
 	return fmt.Sprintf("%s refused %s of %s requests; send fewer, or %s", limit, report.Count(s.Refused), report.Count(s.Requests), cure)
 }
