@@ -244,6 +244,25 @@ func TestHTTP2_DeadlinesCountOnlyWhileReadingOrWriting(t *testing.T) {
 	})
 }
 
+func TestHTTP2_AStalledUploadEndsAlone(t *testing.T) {
+	apitest.InBubble(t, func(t *testing.T) {
+		s := newSite(t, func(_ *authapi.Config, r *authapi.Route) { r.IdleTimeout = 20 * time.Second })
+		c := s.connect(smallWindow)
+		upload := func(pause time.Duration) io.Reader { return io.MultiReader(pausedBody(t, pause)) } // it has no length, so it is not short
+		if got := c.fetch("echo", s.key, upload(19*time.Second)); got != "200 ab" {
+			t.Errorf("an upload that pauses got %q, want 200 ab", got)
+		}
+		began := time.Now()
+		response, err := c.send(t.Context(), "echo", s.key, upload(time.Minute))
+		if err != nil || response.StatusCode != http.StatusBadRequest {
+			t.Fatalf("a stalled upload got %v and %v, want a 400", response, err)
+		}
+		defer response.Body.Close()
+		apitest.WantElapsed(t, began, 20*time.Second)
+		c.wantServed("after a stalled upload")
+	})
+}
+
 func TestHTTP2_AStalledStreamEndsAlone(t *testing.T) {
 	apitest.InBubble(t, func(t *testing.T) {
 		s := newSite(t, nil)

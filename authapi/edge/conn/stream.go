@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"crypto/tls"
 	"errors"
-	"io"
 	"net"
 	"net/http"
 	"os"
@@ -41,7 +40,8 @@ type Stream struct {
 	written  int64
 
 	mu                sync.Mutex // guards what follows
-	body              net.Conn   // the end of a pipe; nil until the first Read
+	body              net.Conn   // the end of a pipe; nil unless Read has needed one
+	direct            directRead
 	readDue, writeDue time.Time
 	renewal           time.Duration // each step moves writeDue this far from then; 0 if it does not
 	timer             *time.Timer   // runs expire; nil until the first write
@@ -50,64 +50,8 @@ type Stream struct {
 	expired           bool // a write has missed its deadline
 }
 
-// Read implements net.Conn. The first call makes the server send 100 Continue, if the client waits for that.
-func (s *Stream) Read(p []byte) (int, error) {
-	if s.left == 0 {
-		return 0, io.EOF
-	}
-	body, wait := s.openBody(), turn{began: time.Now(), carried: s.shared.carried(), siblings: s.shared.attached.Load() - 1}
-	n, err := body.Read(p)
-	for errors.Is(err, os.ErrDeadlineExceeded) && s.readsGain.Load() && s.postponeRead(&wait) {
-		n, err = body.Read(p)
-	}
-	s.left -= int64(n)
-	switch {
-	case n > 0 && s.left == 0: // as from fasthttp, so that the upload has ended before an upstream can respond to it
-		return n, io.EOF
-	case errors.Is(err, io.EOF) && s.bodyErr != nil:
-		return n, io.ErrUnexpectedEOF
-	}
-	return n, err
-}
-
-// postponeRead adds what a read has earned to its deadline, and reports whether the read may go on.
-func (s *Stream) postponeRead(wait *turn) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	now := time.Now()
-	due := s.readDue.Add(wait.earned(now, s.shared.carried(), s.shared.attached.Load()-1))
-	_ = s.body.SetReadDeadline(due) // fails only after the body's end
-	return now.Before(due)
-}
-
 // IsHead reports whether the request's method is HEAD, even if fasthttp could not parse the request.
 func (s *Stream) IsHead() bool { return s.request.Method == http.MethodHead }
-
-// DiscardBody drops what has arrived of the request's body, and what will arrive.
-func (s *Stream) DiscardBody() { _ = s.request.Body.Close() } // cannot fail
-
-// openBody returns a pipe with the request's body. Unlike the body itself, it can be read again after a timeout.
-func (s *Stream) openBody() net.Conn {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.body == nil {
-		var to net.Conn
-		s.body, to = net.Pipe()
-		_ = s.body.SetReadDeadline(s.readDue) // the pipe is open
-		go s.fill(to)
-	}
-	return s.body
-}
-
-var bodyBuffers = sync.Pool{New: func() any { return new([32 << 10]byte) }}
-
-// fill copies the request's body to a pipe. It returns once that body and the stream are closed, at the latest.
-func (s *Stream) fill(to net.Conn) {
-	buffer := bodyBuffers.Get().(*[32 << 10]byte)
-	defer bodyBuffers.Put(buffer)
-	_, s.bodyErr = io.CopyBuffer(to, s.request.Body, buffer[:])
-	_ = to.Close() // cannot fail
-}
 
 // Respond sets the response's status, and the header that fill makes. They leave with the first Write or Flush.
 func (s *Stream) Respond(status int, fill func(http.Header)) {
@@ -302,6 +246,7 @@ func (s *Stream) SetReadDeadline(t time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.readDue = t
+	s.watchReadLocked()
 	if s.body != nil {
 		_ = s.body.SetReadDeadline(t) // fails only after the body's end
 	}

@@ -80,6 +80,7 @@ func LimitGain(raw net.Conn, most time.Duration) {
 
 // LetReadsGain makes the siblings of a Stream postpone its read deadlines too. Their bytes count in both directions, because the
 // renewal of a window waits among the downloads. The caller must interrupt the read if the request loses its access.
+// From then on, a timeout may discard the rest of the body.
 func LetReadsGain(raw net.Conn) {
 	if s, ok := raw.(*Stream); ok {
 		s.readsGain.Store(true)
