@@ -22,7 +22,7 @@ func Send(ctx *fasthttp.RequestCtx, timeout time.Duration) *conn.Stream {
 	}
 	stream.Tried = true
 	if !ctx.Response.IsBodyStream() {
-		stream.DiscardBody() // nobody reads it any more, and the response may wait long for its client
+		stream.DiscardBody() // the handler is done with the request's body, and a slow client may delay the response
 	}
 	stream.DefaultWriteDeadline(time.Now().Add(timeout))
 	stream.Whole = writeResponse(stream, &ctx.Response, stream.IsHead()) == nil
