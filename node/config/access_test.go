@@ -92,9 +92,14 @@ func TestAccess_Notes(t *testing.T) {
 	web := strings.ReplaceAll(ciIssuer, "ci", "web")
 	for _, tt := range []struct{ text, want string }{
 		{ciIssuer + a + b, ""},
+		{staffIssuer + a + b, "alike: a, b."},
+		{web + ciIssuer + a + b, "alike: a, b."},
+		{web + everywhere + ciIssuer + a, `each audience of "https://ci.example";`},
 		{web + everywhere + ciIssuer + everywhere + a, ""},
+		{web + ciIssuer + onlyB + a + b, "alike: b."},
 		{web + ciIssuer + onlyB + a + routeRequiring("b", "{ iss = 'https://ci.example' }"), ""},
 		{web + ciIssuer + routeRequiring("b", "{ iss = ['https://ci.example', 'https://web.example'] }"), ""},
+		{staffIssuer + routeRequiring("b", "{ iss = 'https://staff.example' }"), "alike: b."},
 		{staffIssuer + routeRequiring("b", "{ iss = 'https://staff.example', aud = ['api', 'https://a.example/mcp'] }"), ""},
 		{staffIssuer + "[[routes]]\npath = '/a'\nrules = [{ methods = ['GET'], anonymous = true }]", ""},
 		{ciIssuer + onlyB + b + routeRequiring("a", "{ iss = 'https://ci.example' }"), `add "a" to that issuer's routes`},

@@ -74,6 +74,7 @@ var checks = []check{
 	{"a plan has no limit and refuses all its requests", inForce((*Config).planLimitFindings)},
 	{"a value never matches", inForce((*Config).literalFindings)},
 	{"a limit has no effect", inForce((*Config).basicLimitFindings)},
+	{"a limit is never reached", inForce((*Config).unreachableFindings)},
 	{"a plan is not the default", inForce((*Config).defaultPlanFindings)},
 	{"shared policies count exempt networks", inForce((*Config).exemptFindings)},
 	{"callers may share a counter", inForce((*Config).chosenFindings)},

@@ -55,7 +55,8 @@ var checkSamples = map[string]checkSample{
 	"a path in the live settings depends on the working directory": {
 		says: "is read from the node's working directory", live: sampleTLSRoute + "upstream_ca_file = 'testdata/upstream-ca.crt'",
 	},
-	"resources change": {says: "still exist without an entry", before: []string{}, live: "scopes.resources = ['notes']"},
+	"a limit is never reached": {says: "limits.api_key (100) refuses first", live: "[[limits.policies]]\nname = 'p'\nlimit = 5000\nwindow = '1m'\nby = ['key']\n"},
+	"resources change":         {says: "still exist without an entry", before: []string{}, live: "scopes.resources = ['notes']"},
 	"live settings override sections of this node's configuration": {
 		says: "has no effect, because the live settings override", live: "limits.user.limit = 6", edited: "limits.user.limit = 7",
 	},
