@@ -214,8 +214,10 @@ func (p *Policy) unpricedNotes(table *price.Table, routes []route.Route) (notes 
 		if hasUpstream(&r) && prices.LacksPerEvent() {
 			lacksPerEvent = true
 		}
-		if note := p.usageNote(&r, prices); note != "" {
-			notes = append(notes, note)
+		for _, note := range []string{p.usageNote(&r, prices), p.inputNote(&r, prices)} {
+			if note != "" {
+				notes = append(notes, note)
+			}
 		}
 	}
 	if paysAdvance {
@@ -333,4 +335,32 @@ func (p *Policy) hides(earlier, row *price.Row) bool {
 	}
 	coversTags := len(earlier.Tags) == 0 || covered(row.Tags, earlier.HasTag)
 	return coversRoutes && coversTags
+}
+
+// inputNote returns a warning if the route may serve streams that state their input tokens in a field without a price, or "".
+func (p *Policy) inputNote(r *route.Route, prices *price.List) string {
+	const plain, ofMessages, ofResponses = "usage.input_tokens", "message.usage.input_tokens", "response.usage.input_tokens"
+	path := strings.TrimSuffix(r.PathPrefix, "/")
+	var fields []string // one of them is enough, because the upstream may have only one format
+	switch {
+	case PaidRule(p, r, http.MethodPost) < 0:
+		return ""
+	case strings.HasSuffix(path, "/messages"):
+		fields = []string{ofMessages}
+	case strings.HasSuffix(path, "/responses"):
+		fields = []string{ofResponses}
+	case r.Exact, strings.HasSuffix(path, "/completions"), strings.HasSuffix(path, "/embeddings"):
+		return ""
+	default:
+		path, fields = strings.TrimSuffix(path, "/v1")+"/v1/messages", []string{ofMessages, ofResponses}
+	}
+	missesInput := func(row *price.Price) bool {
+		charges := func(field string) bool { return price.Charges(row.Finder, field) }
+		return charges(plain) && !slices.ContainsFunc(fields, charges)
+	}
+	if !missesInput(prices.Untagged) && !slices.ContainsFunc(prices.Tagged, missesInput) {
+		return ""
+	}
+	return fmt.Sprintf("at the route %s, a stream from POST %s may pay nothing for its input, which it states in %s: "+
+		"write token_prices, which bills all formats alike, or in cost_fields write %q in place of %q", RouteName(r), path, fields[0], plain+"|"+strings.Join(fields, "|"), plain)
 }

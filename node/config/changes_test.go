@@ -76,3 +76,21 @@ func TestUnpaidRoutes_BesideCostsFromResponses(t *testing.T) {
 		"both are paid":    {before: catchAll, after: catchAll + sold + strings.Replace(byTokens, "['r']", "['app']", 1)},
 	}.run(t, "for free", false)
 }
+
+func TestPrices_StreamsStateTheirInputElsewhere(t *testing.T) {
+	t.Parallel()
+	at := func(path, more, alternative string) string {
+		return catchAll + childAt(path, "rules = [{ methods = ['POST'] }]\n"+more) + strings.Replace(byTokens, "input_tokens", "input_tokens"+alternative, 1)
+	}
+	const ofMessages, ofResponses = "|message.usage.input_tokens", "|response.usage.input_tokens"
+	changeCases{
+		"messages":        {after: at("/v1/messages", "exact = true", ""), want: `"usage.input_tokens` + ofMessages + `"`},
+		"responses":       {after: at("/v1/responses", "", ofMessages), want: `"usage.input_tokens` + ofResponses + `"`},
+		"prefix":          {after: at("/v1", "", ""), want: "POST /v1/messages"},
+		"in a row":        {after: at("/v1", "", ofMessages) + "prices = [{ tags = ['a'], cost_fields = ['usage.input_tokens'] }]", want: ofMessages},
+		"cured":           {after: at("/v1/messages", "", ofMessages)},
+		"prefix, decided": {after: at("/v1", "", ofResponses)},
+		"another path":    {after: at("/v1/images", "exact = true", "")},
+		"input is free":   {after: at("/v1/messages", "", "") + "cost_per_million = [0, 5]"},
+	}.run(t, "for its input", true)
+}

@@ -139,6 +139,21 @@ func ReadsUsage(m *Finder) bool {
 	return m.sheet != nil || slices.ContainsFunc(slices.Concat(m.fields...), inUsage)
 }
 
+// Charges reports whether m has a price other than 0 for a path such as "usage.input_tokens". m may be nil.
+func Charges(m *Finder, path string) bool {
+	if m == nil {
+		return false
+	}
+	path = strings.ReplaceAll("."+path, ".", string(separator))
+	for i, alternatives := range m.fields {
+		priced := len(m.prices) == 0 || m.prices[i] != 0
+		if priced && slices.Contains(alternatives, path) {
+			return true
+		}
+	}
+	return false
+}
+
 // CountsFields reports whether m charges one unit for each unit of its fields, because it has no prices for them.
 func CountsFields(m *Finder) bool { return m.sheet == nil && len(m.fields) > 0 && len(m.prices) == 0 }
 
