@@ -135,7 +135,7 @@ func (set *Set) postsForFree(r, paid *route.CompiledRoute) bool {
 // scope and claim that it can get.
 func (set *Set) payment(need *route.Requirement, kind, plan string) Payment {
 	rule := need.Rule
-	if rule == nil {
+	if rule == nil || (!rule.Anonymous && !readsCredential(need, kind)) {
 		return 0
 	}
 	payer := set.payerOf(kind, plan)
@@ -155,6 +155,18 @@ func (set *Set) payment(need *route.Requirement, kind, plan string) Payment {
 		return Counted
 	}
 	return Uncounted
+}
+
+// readsCredential reports whether a request's route has a place for the credential of a kind of caller.
+func readsCredential(need *route.Requirement, kind string) bool {
+	switch places := need.Route.Places; kind {
+	case Users:
+		return places.Tokens() || need.Cookies()
+	case ForeignTokens, OwnersTokens:
+		return places.Tokens()
+	default:
+		return !places.None()
+	}
 }
 
 // canPay reports whether a kind of caller can have each balance that a request spends. Otherwise the request is always refused.

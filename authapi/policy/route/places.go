@@ -95,6 +95,11 @@ func (p *Places) Bearer() bool {
 	return p.Authorization() || slices.Contains(p.headers, "authorization") || slices.Contains(p.schemes, "bearer")
 }
 
+// Tokens reports whether some place can hold a token. X-API-Key holds only keys.
+func (p *Places) Tokens() bool {
+	return p.Authorization() || len(p.headers)+len(p.parameters)+len(p.schemes) > 0
+}
+
 // ListsScheme reports whether a value of Authorization begins with a scheme from "basic" or "scheme:NAME".
 func (p *Places) ListsScheme(value []byte) bool {
 	scheme, _ := p.cutScheme(value)
