@@ -65,6 +65,7 @@ type Sampled struct {
 	Anonymous bool // the route has read no credential
 	// Owner and Metadata are what the application gets in these identity headers.
 	Owner, Metadata string
+	Token           bool // the application gets the Authorization that the caller has sent
 }
 
 // SampleTime is when all made-up requests come.
@@ -109,6 +110,7 @@ func (s *Sampler) Decide(r *SampleRequest, visit func(*Sampled)) {
 	if err == nil {
 		out.Spending = policy.AppendSpending(nil, c.decision)
 		out.Anonymous, out.Owner, out.Metadata = c.Credential == nil, c.Principal.CountedOwner(), c.Credential.ForwardedMetadata()
+		out.Token = r.Header.Name == fasthttp.HeaderAuthorization && c.passesAuthorization([]byte(r.Header.Value))
 	}
 	if i := slices.IndexFunc(out.Spending, func(s policy.Spending) bool { return s.Unpayable }); i >= 0 {
 		empty := limiter.Verdict{Outcome: limiter.Refused, Reason: limiter.ReasonBalance}
@@ -169,6 +171,17 @@ func (s *Sampler) admit(c *Call) error {
 	default:
 		return e.dispatch(c)
 	}
+}
+
+// passesAuthorization reports whether a line of Authorization reaches the application with an admitted request.
+func (c *Call) passesAuthorization(line []byte) bool {
+	switch {
+	case c.Credential != nil:
+		return c.forwardsToken()
+	case c.to.kind == KindGateway:
+		return !c.WithholdsAuthorization(line)
+	}
+	return c.leavesAuthorization()
 }
 
 // credential takes the place of the look-up.

@@ -63,7 +63,7 @@ func (d *dice) settings() string {
 	add("self_service", "", "scopes.self_service = ['a:read']", "scopes.self_service = ['*']")
 	add("anonymous", "limits.anonymous.limit = 50000", "limits.anonymous.limit = 60000")
 	add("key", "", "limits.api_key.limit = 200")
-	add("exempt", "", "", "limits.exempt_networks = ['10.1.0.0/16']")
+	add("exempt", "", "limits.exempt_networks = ['10.1.0.0/16']")
 	add("pro", "plans.pro.limit = 500", "plans.pro = { limit = 700, window = 'day' }")
 	var names, gateways []string
 	for i, paths := range [][]string{{"/", "/a"}, {"/a/{id}/x", "/a/b"}, {"/a/v1", "/v1/chat/completions"}, {"/a/b/c", "/{tenant}/v1"}} {
@@ -85,7 +85,7 @@ func (d *dice) settings() string {
 		}
 		add(name+"more", "", "", "", "host = 'a.example'", "host = '*.example'", "basic_limit = false", "anonymous_limit.limit = 70000",
 			"allowed_networks = ['10.0.0.0/8']", "allowed_networks = ['10.1.2.0/24']", "credentials = ['x-api-key']\ncookies = true",
-			"credentials = ['basic', 'query:key']", "credentials = ['header:Token', 'scheme:Bearer']")
+			"credentials = ['basic', 'query:key']", "forward_token = true", "credentials = ['header:Token', 'scheme:Bearer']")
 		rule := func(id string) string {
 			return d.pick(id, "", ", anonymous = true", ", scopes = ['a:read']", ", scopes = ['b:write']", ", plans = ['pro']", ", environments = ['live']",
 				", environments = ['test']", ", require = { iss = 'sluice' }", ", require = { iss = '"+staff+"', groups = ['sre', 'ops'] }",
@@ -110,6 +110,7 @@ func (d *dice) settings() string {
 		}
 		fmt.Fprintf(&text, "[[limits.policies]]\nname = %q\n%s\n", name, kind)
 		add(name+"selects", "", "", "methods = ['POST']", "plans = ['pro']", "environments = ['live']", "shadow = true")
+		add(name+"refund", "", "", "refund = ['5xx']")
 		priced := "routes = ['" + d.pick(name+"priced", gateways...) + "']\ncost_default = 4000\n"
 		add(name+"price", "", "routes = ['"+d.pick(name+"routes", names...)+"']", "prices = [{ routes = ['r0'], cost = 7 }]",
 			priced+"cost_header = 'X-Cost'", priced+"cost_fields = ['usage.total_tokens']\ncost_per_event = 2",
@@ -236,7 +237,7 @@ func cellsAgree(t *testing.T, settings *effects.Settings) {
 				s.Clock.Advance(3 * time.Hour) // the next caller would find this limit spent
 			}
 			got := s.send(&request, check, body)
-			if diff := cmp.Diff(expected(c.Result, r.Name, &got), got); diff != "" && !t.Failed() {
+			if diff := cmp.Diff(expected(c, r.Name, &got), got); diff != "" && !t.Failed() {
 				t.Errorf("%s %s%s by %s %+v in %q from %v, response %q (-cell +server):\n%s", c.Method, c.Host, r.Path, c.Kind, c.Credential, c.SentIn, c.From, r.Name, diff)
 			}
 		}
@@ -251,13 +252,14 @@ func cellsAgree(t *testing.T, settings *effects.Settings) {
 func isOwn(by string) bool { return by == "key" || by == "user" }
 
 // expected returns the outcome that a cell predicts for a response. It copies from got what no cell says.
-func expected(r *effects.Result, response string, got *outcome) outcome {
+func expected(c *effects.Cell, response string, got *outcome) outcome {
+	r := c.Result
 	if !r.Admitted {
 		return outcome{Status: r.Status, Code: r.Code}
 	}
 	want := outcome{Limits: map[string]string{}, Costs: map[string]int64{}, Got: got.Got}
 	if upstream, _, ok := strings.Cut(got.Got, " "); ok {
-		want.Got = fmt.Sprintf("%s owner=%t", upstream, r.Owner != "")
+		want.Got = fmt.Sprintf("%s owner=%t token=%t", upstream, r.Owner != "", c.Token)
 	}
 	for name, q := range got.Limits {
 		if got.Costs[name] == 0 { // the headers also show a limit that the request does not spend
@@ -322,9 +324,11 @@ func rowsCover(t *testing.T, seed uint64) {
 			outcomes = append(outcomes, s.send(c, check, ""))
 			outcomes[i].Code = ""
 		}
+		invalid := c.Kind == "other_token"
 		c = asSeen(c, []*effects.Settings{before, after}, routes)
+		invalid = c.Kind == "other_token" || (invalid && c.Kind != "visitor")
 		// A request that leads nowhere, or has an invalid token, stays what it was.
-		staysRefused := outcomes[0].Status != 0 && outcomes[1].Status != 0 && ((routes[0] == nil && routes[1] == nil) || c.Kind == "other_token")
+		staysRefused := outcomes[0].Status != 0 && outcomes[1].Status != 0 && ((routes[0] == nil && routes[1] == nil) || invalid)
 		if spent(outcomes[0]) == spent(outcomes[1]) || staysRefused {
 			continue
 		}
@@ -358,6 +362,8 @@ func asSeen(c *effects.Cell, versions []*effects.Settings, routes []*routing.Com
 	switch {
 	case !read:
 		seen.Kind, seen.SentIn, seen.Credential = "visitor", "", new(credential.Sample)
+	case c.Kind == "other_token" && c.SentIn == "x-api-key": // there it is a wrong key, for which only the place can matter
+		seen.Kind, seen.Credential = "account_key", new(credential.Sample)
 	case !accepted:
 		seen.Kind, seen.Credential = "other_token", new(credential.Sample)
 	}
@@ -393,9 +399,7 @@ func randomRequest(random *rand.Rand) *effects.Cell {
 	switch c.Kind {
 	case "visitor":
 		c.SentIn = ""
-	case "account_session":
-		who.Role = "owner"
-	case "seller_session":
+	case "account_session", "seller_session":
 		who.Role = pick(policy.RolesAll...)
 	case "issuer_token":
 		who.Issuer, who.Audience, who.Scopes = pick(staff, staff, partner), "api", strings.Fields(pick("", "a:read", "b:write", "a:read b:write"))

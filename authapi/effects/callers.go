@@ -34,8 +34,9 @@ const (
 
 var keyKinds = []kind{accountKey, customerKey, ownerlessKey}
 
-func (k kind) hasKey() bool    { return slices.Contains(keyKinds, k) }
-func (k kind) ofAccount() bool { return k == accountSession || k == accountKey }
+func (k kind) hasKey() bool     { return slices.Contains(keyKinds, k) }
+func (k kind) hasSession() bool { return k == accountSession || k == sellerSession }
+func (k kind) ofAccount() bool  { return k == accountSession || k == accountKey }
 
 // trait is a way in which callers of one kind differ.
 type trait int
@@ -77,14 +78,25 @@ func (c *caller) holder() holder {
 	return h
 }
 
+// person returns the caller without the place of its credential.
+func (c *caller) person() holder {
+	h := holder{c.class, c.traits}
+	h.traits[byPlace] = ""
+	return h
+}
+
+// admittedAs returns the caller without the traits that only decide whether it gets in.
+func (c *caller) admittedAs() holder {
+	h := c.person()
+	h.traits[byScopes], h.traits[byIssuerClaims], h.traits[byClaims] = "", "", ""
+	return h
+}
+
 func (c *comparison) credentialOf(who *caller) *credential.Sample {
 	s := &credential.Sample{
 		Seller: !who.kind.ofAccount(), Plan: who.traits[byPlan], Role: who.traits[byRole], Scopes: strings.Fields(who.traits[byScopes]),
 		Owned: who.kind == customerKey, Test: who.traits[byEnvironment] == state.EnvTest, Issuer: who.issuer, Audience: who.audience,
 		Claims: map[string][]string{},
-	}
-	if who.kind == accountSession {
-		s.Role = state.RoleOwner
 	}
 	maps.Copy(s.Claims, c.claims[who.traits[byIssuerClaims]])
 	for name, values := range c.claims[who.traits[byClaims]] {
@@ -128,13 +140,14 @@ func (c *comparison) callers(a *area, method string) (all []caller) {
 	add(class{kind: visitor}, nil)
 	add(class{kind: otherService}, map[trait][]string{byPlace: {placeBearer}})
 	sessionPlaces, tokenPlaces := c.places(a, accountSession), c.places(a, issuerToken)
-	add(class{kind: accountSession}, map[trait][]string{byPlan: c.plans, byPlace: sessionPlaces})
-	add(class{kind: sellerSession}, map[trait][]string{byRole: policy.RolesAll, byPlan: c.plans, byPlace: sessionPlaces})
+	for _, k := range []kind{accountSession, sellerSession} {
+		add(class{kind: k}, map[trait][]string{byRole: policy.RolesAll, byPlan: c.plans, byPlace: sessionPlaces})
+	}
 	for _, k := range keyKinds {
 		add(class{kind: k}, map[trait][]string{byEnvironment: {"", state.EnvTest}, byPlan: c.plans, byScopes: scopes, byPlace: c.places(a, k)})
 	}
 	for _, who := range c.audiences() {
-		values := map[trait][]string{byScopes: scopes, byPlace: tokenPlaces, byClaims: {""}}
+		values := map[trait][]string{byScopes: scopes, byPlace: tokenPlaces, byIssuerClaims: {""}, byClaims: {""}}
 		for _, v := range c.versions {
 			for _, s := range v.Issuers {
 				if s.Issuer == who.issuer {
@@ -193,6 +206,13 @@ func (c *comparison) audiences() (list []class) {
 		return cmp.Or(cmp.Compare(a.issuer, b.issuer), cmp.Compare(a.audience, b.audience))
 	})
 	return list
+}
+
+func (c *comparison) issuers() (names []string) {
+	for _, who := range c.audiences() {
+		names = addNew(names, who.issuer)
+	}
+	return names
 }
 
 // claimSets has the claims of tokens, by a text that shows them.
@@ -282,14 +302,13 @@ func placesOf(r *route.Route, k kind) (places []string) {
 			places = addNew(places, place)
 		}
 	}
-	if r.Cookies && (k == accountSession || k == sellerSession) {
+	if r.Cookies && k.hasSession() {
 		places = append(places, placeCookie)
 	}
 	return places
 }
 
-// fromNetworks returns each caller from an address of each kind that the area's networks tell apart. Exempt networks count only if
-// they change.
+// fromNetworks returns each caller from an address of each kind that the area's networks and the exempt ones tell apart.
 func (c *comparison) fromNetworks(a *area, callers []caller) (all []caller) {
 	var lists [][]netip.Prefix
 	for i, v := range c.versions {
@@ -297,14 +316,10 @@ func (c *comparison) fromNetworks(a *area, callers []caller) (all []caller) {
 			lists = append(lists, v.Routes[r.Index].AllowedNetworks)
 		}
 	}
-	named := slices.Concat(lists...)
 	for _, v := range c.versions {
 		lists = append(lists, v.Limits.ExemptNetworks)
-		if c.before == nil || !slices.Equal(c.before.Limits.ExemptNetworks, c.after.Limits.ExemptNetworks) {
-			named = append(named, v.Limits.ExemptNetworks...)
-		}
 	}
-	for _, from := range distinctAddresses(named, lists) {
+	for _, from := range distinctAddresses(slices.Concat(lists...), lists) {
 		for _, who := range callers {
 			who.address, who.traits[byNetwork] = from.address, from.name
 			all = append(all, who)

@@ -3,7 +3,6 @@ package effects
 import (
 	"cmp"
 	"encoding/base64"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -26,6 +25,7 @@ type version struct {
 	issuers []issuer.Settings
 	sells   bool
 	entries map[holder]lookedUp
+	home    map[*route.CompiledRoute]*area // the area that is the route's own place
 }
 
 type lookedUp struct {
@@ -41,6 +41,7 @@ func newVersion(s *Settings) (*version, error) {
 	set.UseIssuers(s.Issuers)
 	set.UseSelfService(s.SelfService)
 	v := &version{Settings: s, set: set, issuers: policy.KeepingClaims(s.Routes, s.Issuers), sells: policy.Sells(set), entries: map[holder]lookedUp{}}
+	v.home = map[*route.CompiledRoute]*area{}
 	v.sampler, err = edge.NewSampler(set, s.Auth, s.HTTP, s.Console)
 	return v, err
 }
@@ -54,6 +55,15 @@ func (v *version) configured(stored string) *policy.Policy {
 	return &v.Limits.Policies[i]
 }
 
+// named returns the policy with this name, or nil.
+func (v *version) named(name string) *policy.Policy {
+	i := slices.IndexFunc(v.Limits.Policies, func(p policy.Policy) bool { return p.Name == name })
+	if i < 0 {
+		return nil
+	}
+	return &v.Limits.Policies[i]
+}
+
 // comparison is the versions of one run.
 type comparison struct {
 	before, after *version   // before is nil for a table
@@ -61,6 +71,8 @@ type comparison struct {
 	plans         []string   // the stored names of both versions' plans, after ""
 	claims        claimSets
 	counting      map[string]bool // the stored names of the policies of after that have counted a sample
+	// later has what each route of before has become, and earlier is the reverse. They lack removed and new routes.
+	later, earlier map[*route.CompiledRoute]*route.CompiledRoute
 }
 
 func newComparison(before, after *Settings) (*comparison, error) {
@@ -80,6 +92,7 @@ func newComparison(before, after *Settings) (*comparison, error) {
 	}
 	slices.Sort(c.plans)
 	c.plans = slices.Compact(c.plans)
+	c.matchRoutes()
 	return c, nil
 }
 
@@ -93,6 +106,7 @@ type cell struct {
 	anonymous bool
 	owner     string
 	metadata  bool
+	token     bool // the caller's Authorization
 }
 
 // The values of cell.owner, besides "".
@@ -100,25 +114,42 @@ const ownerOfKey, ownerIsOrganization = "the key's owner", "the organization"
 
 func (c *cell) admitted() bool { return c != nil && c.refusal == nil }
 
-// spends returns the limit with this stored name, or nil.
-func (c *cell) spends(stored string) *policy.Spending {
-	i := slices.IndexFunc(c.limits, func(s policy.Spending) bool { return s.Stored == stored })
+func (c *cell) lacksBalance() bool {
+	return c != nil && c.refusal != nil && c.refusal.Code == "insufficient_balance"
+}
+
+// beyondSelfService reports whether the request is refused because ordinary accounts cannot have its scope.
+func (c *cell) beyondSelfService() bool {
+	return c.refusal != nil && c.refusal.Code == "insufficient_scope" && strings.Contains(string(c.refusal.Setting()), "scopes.self_service")
+}
+
+// counterpart returns the limit that takes the place of s, which is of the other version, or nil. A caller's basic limit has another
+// name if its plan comes or goes, and may count by something else.
+func (c *cell) counterpart(s *policy.Spending) *policy.Spending {
+	i := slices.IndexFunc(c.limits, func(own policy.Spending) bool { return own.Basic == s.Basic && (s.Basic || own.Stored == s.Stored) })
 	if i < 0 {
 		return nil
 	}
 	return &c.limits[i]
 }
 
-// counterpart returns the limit that takes the place of s, which is of the other version, or nil. A caller's basic limit has another
-// name if its plan comes or goes.
-func (c *cell) counterpart(s *policy.Spending) *policy.Spending {
-	if same := c.spends(s.Stored); same != nil || !s.Basic || len(c.limits) == 0 {
-		return same
+// routeCost returns what the request counts under the limits that have no prices, or 0 if there are none.
+func (c *cell) routeCost() int64 {
+	for _, s := range c.limits {
+		if s.Prices == nil && !s.Sold && s.Rule.Algorithm != limiter.Slots {
+			return s.Cost
+		}
 	}
-	if basic := &c.limits[0]; basic.Basic && basic.By[0] == s.By[0] {
-		return basic
+	return 0
+}
+
+// equal reports whether two cells of one request and version are the same.
+func (c *cell) equal(other *cell) bool {
+	sameLimit := func(a, b policy.Spending) bool {
+		return a.Stored == b.Stored && a.Rule == b.Rule && a.Cost == b.Cost && a.Prices == b.Prices && slices.Equal(a.By, b.By)
 	}
-	return nil
+	sameIdentity := c.anonymous == other.anonymous && c.owner == other.owner && c.metadata == other.metadata && c.token == other.token
+	return c.refusal == other.refusal && sameIdentity && slices.EqualFunc(c.limits, other.limits, sameLimit)
 }
 
 func (c *cell) pays() bool {
@@ -145,12 +176,22 @@ func (c *comparison) sample(a *area, method string) *sampled {
 	s.pairs = make([]pair, len(callers))
 	for _, v := range c.versions {
 		quotes := map[quoted][]quote{}
+		var distinct []*cell // callers with the same terms share a cell, so that it is compared once
 		for i := range callers {
+			found := c.decide(v, s, &callers[i], quotes)
+			if j := slices.IndexFunc(distinct, found.equal); j >= 0 {
+				found = distinct[j]
+			} else if found.admitted() {
+				distinct = append(distinct, found)
+			}
 			p := &s.pairs[i]
-			p.caller, p.before, p.after = &callers[i], p.after, c.decide(v, s, &callers[i], quotes)
+			p.caller, p.before, p.after = &callers[i], p.after, found
 		}
 	}
 	for _, p := range s.pairs {
+		if p.after.admitted() {
+			a.used = addNew(a.used, method)
+		}
 		for _, l := range p.after.limits {
 			c.counting[l.Stored] = true
 		}
@@ -166,11 +207,15 @@ type quoted struct {
 
 func (c *comparison) decide(v *version, s *sampled, who *caller, known map[quoted][]quote) *cell {
 	var r edge.SampleRequest
-	r.SampleMessage = edge.SampleMessage{Method: s.method, Host: s.area.SampleHost, Target: s.area.SamplePath, Proxied: s.area.proxied, Client: who.address}
+	at := s.area.Area
+	if v == c.before && s.area.origin != nil {
+		at = s.area.origin
+	}
+	r.SampleMessage = edge.SampleMessage{Method: s.method, Host: at.SampleHost, Target: at.SamplePath, Proxied: s.area.proxied, Client: who.address}
 	c.identify(&r, v, who)
 	out := new(cell)
 	v.sampler.Decide(&r, func(d *edge.Sampled) {
-		*out = cell{route: d.Route, refusal: d.Refusal, limits: d.Spending, anonymous: d.Anonymous, metadata: d.Metadata != ""}
+		*out = cell{route: d.Route, refusal: d.Refusal, limits: d.Spending, anonymous: d.Anonymous, metadata: d.Metadata != "", token: d.Token}
 		switch d.Owner {
 		case "":
 		case credential.SampleOwner:
@@ -274,23 +319,4 @@ func upstreamsOf(r *route.CompiledRoute) (urls []string) {
 		urls = append(urls, u.URL)
 	}
 	return urls
-}
-
-// remarks returns the rows that are about no request. All requests must have been sampled.
-func (c *comparison) remarks() (rows []Effect) {
-	add := func(kind, text string) {
-		rows = append(rows, Effect{Kind: kind, Text: text, Requests: []Request{}, Callers: []Caller{}})
-	}
-	for _, p := range c.after.Limits.Policies {
-		stored, name := cmp.Or(p.OriginalName, p.Name), fmt.Sprintf("the policy %q", p.Name)
-		forChecks := slices.Contains(p.By, policy.ByCheck) || slices.Contains(p.By, policy.ByDescriptor)
-		switch {
-		case c.counting[stored], forChecks, c.before != nil && c.before.configured(stored) != nil:
-		case p.Shadow:
-			add(Still, name+" is a shadow policy, so it refuses nobody")
-		default:
-			add(Still, name+" counts NOBODY: no request that gets in has all that its by, routes, methods and plans ask for")
-		}
-	}
-	return rows
 }

@@ -2,7 +2,8 @@
 //
 // Start with [Compare] for a change, and [Table] for one version. Both make up requests (requests.go) and callers (callers.go), and let
 // an [edge.Sampler] decide each pair. That decision is a cell (cells.go). If responses state the cost, the cell also prices made-up
-// responses (responses.go). changes.go says how two cells differ, and rows.go merges equal changes. The other files word the rows.
+// responses (responses.go). who.go, terms.go and prices.go turn the cells of a request into lines, each with a subject, an old and a
+// new value. lines.go merges equal lines, and layout.go gives them headings and an order.
 //
 // The cells come from the code that decides real requests, so they are true. But they are samples: docs/reference/effects.md says
 // what they cannot see. Nothing here reads the state, the clock or the network, and nothing may refuse a change because of a row.
@@ -11,7 +12,6 @@ package effects
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"sluice/authapi/apiconfig"
 	"sluice/authapi/edge"
@@ -33,7 +33,7 @@ type Settings struct {
 	Console edge.ConsoleConfig
 }
 
-// The kinds of an Effect, in the order of a preview.
+// The kinds of an Effect, in the order of the rows.
 const (
 	Opens   = "opens"   // callers get in, are less limited or pay less, even if something else gets stricter
 	Closes  = "closes"  // they are refused, are more limited or pay more
@@ -46,13 +46,28 @@ var kinds = []string{Opens, Closes, Changes, Admits, Still}
 
 // Effect is one row: what happens to some requests of some callers.
 type Effect struct {
-	Kind     string    `json:"kind"`
-	Text     string    `json:"text"`
+	Kind string `json:"kind"`
+	Text string `json:"text"` // the heading and the line in one sentence
+	// Heading names the requests, and how bad the change is. It is "" in the rows of 0.13.0.
+	Heading  string    `json:"heading,omitempty"`
+	Line     *Line     `json:"line,omitempty"` // nil if the text leaves the row out
 	Requests []Request `json:"requests"`
 	Callers  []Caller  `json:"callers"`
 	// Before and After are the results of the row's first sample. Either is nil if the row has no such result.
 	Before *Result `json:"before,omitempty"`
 	After  *Result `json:"after,omitempty"`
+	// Shows has the keys of the settings whose change the line shows. A key covers those below it.
+	Shows []string `json:"-"`
+}
+
+// Line is how the text shows a row below its heading.
+type Line struct {
+	Order   int    `json:"order"`             // its place in the text, where the worst comes last
+	Section string `json:"section,omitempty"` // "who", "limit", "pays" or "app"
+	Subject string `json:"subject,omitempty"`
+	Was     string `json:"was,omitempty"` // "" if there is no old value, as on a card
+	Now     string `json:"now,omitempty"`
+	Remark  string `json:"remark,omitempty"`
 }
 
 // Request is the requests that a route with this host and path would cover, without those of narrower routes. An empty Path stands
@@ -116,25 +131,12 @@ func (e *Effect) Warns() bool {
 	return e.Kind == Opens || refuses
 }
 
-// StaysRefused reports whether the row is about requests that only get another refusal than before.
-func (e *Effect) StaysRefused() bool { return e.Kind == Changes && e.After != nil && !e.After.Admitted }
-
-// Abridged returns every row that opens something, and at most 20 others.
-func Abridged(rows []Effect) []Effect {
-	const most = 20
-	opens := slices.IndexFunc(rows, func(e Effect) bool { return e.Kind != Opens })
-	if opens < 0 {
-		return rows
-	}
-	return rows[:min(len(rows), opens+most)]
-}
-
 // Compare returns the effects of a change. It never returns nil. After an error, such as the end of ctx, rows are missing.
 func Compare(ctx context.Context, before, after *Settings) ([]Effect, error) {
 	return run(ctx, before, after)
 }
 
-// Table returns who gets in under one version of the settings. Each route has its own rows, so two tables can be compared line by
+// Table returns a card for each route of one version of the settings. Each card has its own rows, so two tables can be compared line by
 // line. The error is as for [Compare].
 func Table(ctx context.Context, s *Settings) ([]Effect, error) { return run(ctx, nil, s) }
 
@@ -155,13 +157,13 @@ func run(ctx context.Context, before, after *Settings) (rows []Effect, err error
 	for _, a := range changedFirst(areas) {
 		for _, method := range a.methods {
 			if ctx.Err() != nil {
-				return m.effects(areas), ctx.Err()
+				return m.effects(areas, false), ctx.Err()
 			}
 			m.add(c.sample(a, method))
 		}
 	}
 	if !complete {
-		return m.effects(areas), ctx.Err()
+		return m.effects(areas, false), ctx.Err()
 	}
-	return append(m.effects(areas), c.remarks()...), nil
+	return m.effects(areas, true), nil
 }

@@ -34,7 +34,10 @@ func load(tb testing.TB, own, text string) *config.Config {
 	return &live.Config
 }
 
+// lines returns the rows that the text shows, in its order.
 func lines(rows []effects.Effect) (list []string) {
+	rows = slices.DeleteFunc(slices.Clone(rows), func(e effects.Effect) bool { return e.Line == nil })
+	slices.SortFunc(rows, func(a, b effects.Effect) int { return a.Line.Order - b.Line.Order })
 	for _, e := range rows {
 		list = append(list, e.Kind+" "+e.Text)
 	}
@@ -119,13 +122,20 @@ func (c *change) check(t *testing.T, rows []effects.Effect) {
 	}
 }
 
+// kinds is the order on which the command of 0.13.0 relies.
+var kinds = []string{"opens", "closes", "changes", "still"}
+
 func run(t *testing.T, cases map[string]change) {
 	t.Parallel()
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			before, after := load(t, edition, c.before), load(t, edition, c.after)
-			c.check(t, compare(t, before, after))
+			rows := compare(t, before, after)
+			c.check(t, rows)
+			if !slices.IsSortedFunc(rows, func(a, b effects.Effect) int { return slices.Index(kinds, a.Kind) - slices.Index(kinds, b.Kind) }) {
+				t.Error("the rows are not in the order of their kinds")
+			}
 			if again := compare(t, after, after); len(again) > 0 {
 				t.Errorf("the same settings again: got %q, want no rows", lines(again))
 			}
@@ -146,92 +156,99 @@ func TestCompare_MistakesShow(t *testing.T) {
 	run(t, map[string]change{
 		"self_service gains the staff's scope": {
 			before: open + admin, after: open + "scopes.self_service = ['admin:access']\n" + admin,
-			want: []string{"opens /admin, all methods: anybody who registers now gets in (was: 403)"},
+			want: []string{"opens LETS IN: r (/admin) | who, ordinary accounts: now ANYBODY WHO REGISTERS gets in (was: refused"},
 		},
 		"self_service becomes a wildcard": {
 			before: "scopes.self_service = ['notes:*']\n" + admin, after: "scopes.self_service = ['*']\n" + admin,
-			want: []string{"opens /admin, all methods: signed-in ordinary accounts…now get in (was: 403)"},
+			want: []string{"opens LETS IN: r (/admin) | who, ordinary accounts: now existing ones get in (was: refused"},
 		},
 		"a scope locks out signed-in customers": {
 			before: app + child("/projects", ""), after: app + child("/projects", scoped("projects:read")),
-			want: []string{"closes /projects, all methods: ordinary accounts now get 403 (was: admitted), because scopes.self_service lacks the scope"},
+			want: []string{"closes REFUSES some: r (/projects) | who, ordinary accounts: now refused, because scopes.self_service lacks the scope"},
 		},
 		"a limit by key skips sessions": {
 			before: app + child("/export", ""), after: app + child("/export", "") + limit("'key'", 3, "1m", "routes = ['r']"),
 			want: []string{
-				`closes /export, all methods: keys now get 3 requests a minute for each key under "p"`,
-				`still /export, all methods: signed-in users are NOT counted by "p", and get 100 a minute`,
+				"closes tighter: r (/export) | limit, p, for keys: now 3 requests a minute for each key",
+				"still leaves out: r (/export) | limit, p, for signed-in users: NOT counted",
 			},
 		},
 		"a webhook refuses its sender's token": {
 			before: app, after: app + child("/webhooks/pay", "rules = [{ methods = ['POST'], anonymous = true }]"),
-			want: []string{
-				"opens POST /webhooks/pay: visitors now get in (was: 401), and get 10 a minute for each address",
-				`still POST /webhooks/pay: requests with the application's own Bearer token get 401…credentials = ["x-api-key"]`,
-			},
+			want: []string{`opens LETS ANYBODY IN: POST at r (/webhooks/pay)…10 requests a minute for each address…Bearer tokens get 401…credentials = ["x-api-key"]`},
 		},
 		"a higher limit skips visitors": {
 			before: static, after: static + limit("'key'", 10000, "1m", "routes = ['r']"),
-			want: []string{`still /static, all methods: visitors are NOT counted by "p", and get 20 a minute for each address…anonymous_limit`},
+			want: []string{"still leaves out: r (/static)…for visitors: NOT counted; they get 20 requests a minute for each address…anonymous_limit"},
 		},
 		"a login limit counts nobody": {
-			before: login, after: login + limit("'user'", 2, "1m", "routes = ['r']"), want: []string{`still the policy "p" counts NOBODY`},
+			before: login, after: login + limit("'user'", 2, "1m", "routes = ['r']"), want: []string{"still counts nobody | limit, p: NOBODY"},
 		},
 		"a login limit skips visitors": {
-			before: login, after: login + limit("'address', 'key'", 2, "1m", "routes = ['r']"), want: []string{`still POST /login: …visitors…NOT counted by "p"`},
+			before: login, after: login + limit("'address', 'key'", 2, "1m", "routes = ['r']"), want: []string{"still leaves out: POST at r (/login) | limit, p, for visitors: NOT counted"},
 		},
 		"a monthly plan counts each key": {
 			before: app, after: "plans.free = { limit = 20, window = 'month' }\n" + app,
-			want: []string{`closes…with the new plan "free" now get…20 a month for each key…two keys gets 40`},
+			want: []string{"closes a new plan's limits…with the plan free: 20 requests a month for each key…two keys gets twice as much"},
 		},
 		"streamed responses pay the default": {
 			before: app + child("/v1", post), after: app + child("/v1", post) + tokens + "cost_fields = ['usage.total_tokens']",
-			want: []string{"closes POST /v1: …2,000 for 1,000 input and 1,000 output tokens in chat or unstreamed Responses; " +
-				"the default of 4,000 for those tokens in streamed Responses, Anthropic or Gemini"},
+			want: []string{
+				"closes costs more: POST at r (/v1)…no usage stated: 4,000",
+				"the default is paid by streamed Responses, Anthropic and Gemini",
+			},
 		},
 		"a price cut makes responses free": {
 			before: chatPrices(1000000), after: chatPrices(500000),
-			want: []string{"opens POST /v1/chat/completions (exact): …2,500 (was: 3,000) for 1,000 input and 1,000 output tokens; " +
-				"NOTHING (was: 4,000) with 10,000 cached tokens"},
+			want: []string{
+				"opens COSTS LESS: POST at r…now usage.prompt_tokens 500,000…-900,000 for a million (was: usage.prompt_tokens 1,000,000",
+				"opens COSTS LESS…NOTHING is paid by chat with 1,000 new and 10,000 cached tokens",
+			},
 		},
 		"a daily cap makes a prepaid path free": {
 			before: paid, after: paid + route("img", "/api/img", upstream+anybody) + limit("'owner'", 1000, "day", "routes = ['img']"),
-			want: []string{`opens /api/img, all methods: customers' keys and ordinary accounts now pay NOTHING (was: 1 from "credits"), and get 1,000 requests a day for each owner` +
-				`…the route is now "img" (was: "api")`},
+			want: []string{
+				"opens COSTS LESS: img (/api/img), which was part of api | pays, credits: now NOTHING (was: 1 a request)",
+				"closes tighter: img…1,000 requests a day for each owner",
+			}, absent: "LETS IN",
 		},
 		"a parent's balance closes a health check": {
-			before: health, after: health + credits + "routes = ['app']", want: []string{"closes…/health…visitors…now get 402…cost = 0"},
+			before: health, after: health + credits + "routes = ['app']", want: []string{"closes REFUSES some: GET at r (/health) | who, refused for lack of a balance: now visitors…cost = 0"},
 		},
 		"a child pays as its parent does": {
 			before: paid, after: paid + route("refund", "/api/refund", "parent = 'api'"),
-			want: []string{`still /api/refund, all methods: customers' keys and ordinary accounts pay 1 from "credits", as at the route "api"`},
+			want: []string{"still new route: refund (/api/refund), which was part of api | pays, credits: 1 a request", "credits, refund: none"},
 		},
 		"another upstream drops a guard": {
 			before: guarded, after: guarded + route("v1", "/api/v1", "upstream = 'http://other'\n"+anybody),
-			want: []string{"opens /api/v1/admin, all methods: …now get in (was: 403)…requests now go to http://other"},
+			want: []string{
+				"opens LETS IN: /api/v1/admin, which now falls to the route v1 | who: now any credential (was: a credential with the scope admin:access)",
+				"changes changes: /api/v1/admin…app: now http://other (was: http://app)",
+			},
 		},
 		"another host drops a guard": {
 			before: admin, after: admin + route("staging", "/", "host = 'staging.example'\nupstream = 'http://other'\n"+anybody),
-			want: []string{"opens staging.example/admin, all methods: …now get in (was: 403)"},
+			want: []string{"opens LETS IN: staging.example/admin, which now falls to the route staging"},
 		},
 		"a scope for reading admits writes": {
 			before: orders, after: orders + route("bulk", "/orders/bulk", upstream+scoped("orders:read")),
-			want: []string{`opens /orders/bulk, all methods but GET: …with only the scope "orders:read" now get in (was: 403)`},
+			want: []string{"opens LETS SOME IN…methods other than GET at bulk…now a credential with the scope orders:read (was: a credential with the scope orders:write)"},
 		},
-		"registration opens": {before: app, after: open + app, want: []string{"opens…anybody who registers now gets in"}},
+		"registration opens":  {before: app, after: open + app, want: []string{"opens LETS IN…now ANYBODY WHO REGISTERS gets in"}},
+		"registration closes": {before: open + app, after: app, want: []string{"closes REFUSES some…now existing ones get in (was: ANYBODY WHO REGISTERS gets in)"}},
 		"a seller's customers share a limit": {
-			before: app, after: app + limit("'organization'", 50, "1m", ""), want: []string{"closes…seller's customers SHARE"},
+			before: app, after: app + limit("'organization'", 50, "1m", ""), want: []string{"closes tighter…all its customers SHARE"},
 		},
 		"an issuer's require goes": {
 			before: app + ci + "require.owner = 'acme'", after: app + ci,
-			want: []string{`opens…tokens of https://ci.example without the claims owner = "acme" now get in (was: 401)`},
+			want: []string{`opens LETS IN…tokens of https://ci.example: now accepted for the audience api (was: accepted for the audience api, with owner = "acme")`},
 		},
 		"a place for keys goes": {
-			before: app, after: app + "credentials = ['authorization']", want: []string{"closes…keys using X-API-Key now get 401"},
+			before: app, after: app + "credentials = ['authorization']", want: []string{"closes REFUSES some…read from: now Authorization: Bearer (was: Authorization: Bearer or X-API-Key)"},
 		},
 		"the public metadata has the limit of documents": {
 			before: app + ci, after: app + ci + route("m", "/.well-known/oauth-protected-resource", "rules = [{ methods = ['GET'], anonymous = true }]"),
-			want: []string{"opens GET /.well-known/oauth-protected-resource: visitors…600 a minute"}, absent: "10 a minute",
+			want: []string{"opens LETS ANYBODY IN: GET at m…600 requests a minute"}, absent: "10 requests",
 		},
 	})
 }
@@ -242,94 +259,84 @@ func TestCompare_TheEdition(t *testing.T) {
 	text := app + child("/v1/responses", "exact = true\n"+post) +
 		strings.Replace(tokens, "'owner'", "'organization'", 1) + "cost_fields = ['usage.total_tokens|response.usage.total_tokens']"
 	c := change{want: []string{
-		"closes POST /v1/responses (exact): …the default of 4,000 (was: 20) for a stream of 10 events that states no usage",
-		"ordinary accounts' keys now reach the application with the organization as the owner (was: no owner), and pass no metadata on",
+		"closes costs more: POST at r (/v1/responses) | pays, credits, streamed responses of 10 events without usage: now 4,000 (was: 20)",
+		"owner, for ordinary accounts: now the organization (was: none)",
+		"key's metadata, for ordinary accounts' keys: now not passed on (was: passed on)",
 	}}
 	c.check(t, compare(t, load(t, own, text), load(t, edition+own, text)))
-}
-
-func TestCompare_LimitsThatAreNeverReached(t *testing.T) {
-	const pro, never = "plans.pro.limit = 2000\n", "NEVER"
-	site := route("r", "/in", upstream+public)
-	with := func(settings, policy, want, absent string) change {
-		c := change{before: settings, after: settings + policy, absent: absent}
-		if want != "" {
-			c.want = []string{want}
-		}
-		return c
-	}
-	bucket := func(rate, burst int) string {
-		return limit("'key'", rate, "1s", fmt.Sprintf("algorithm = 'token_bucket'\nburst = %d", burst))
-	}
-	key, address := limit("'key'", 1000, "1m", ""), limit("'address'", 1000, "1m", "routes = ['r']")
-	run(t, map[string]change{
-		"by key":             with(app, key, "keys now get 1,000 requests a minute…NEVER reach that: the basic limit of 100 a minute…basic_limit = false", ""),
-		"without routes":     with("", key, "checks without a route: keys…NEVER", ""),
-		"a large burst":      with(app, bucket(2, 150), "bursts of 150…NEVER", ""),
-		"a small burst":      with(app, bucket(2, 50), "", never),
-		"a slow bucket":      with(app, bucket(1, 150), "", never),
-		"a plan reaches it":  with(pro+app, key, "keys without the plan \"pro\"…NEVER", "2,000 a minute refuses"),
-		"a plan's own limit": with(pro+app, key+"plan_limits.pro = 3000", "3,000 requests a minute…NEVER…2,000 a minute", ""),
-		"shadow":             with(app, key+"shadow = true", "is a shadow policy", never),
-		"daily":              with(app, limit("'key'", 1000, "day", ""), "", never),
-		"by user":            with(app, limit("'user'", 1000, "5m", ""), "signed-in users…1,000 requests in 5m…NEVER", ""),
-		"by organization":    with(app, limit("'organization'", 1000, "1m", ""), "", never),
-		"anonymous layer":    with("", limit("'address'", 1000, "1m", "layers = ['anonymous']"), "visitors…NEVER…10 a minute", ""),
-		"by address":         with(site, address, "visitors…NEVER…10 a minute refuses first…anonymous_limit", ""),
-		"the route's limit":  with(site+"anonymous_limit.limit = 50\n", address, "NEVER…50 a minute", ""),
-		"a high route limit": with(site+"anonymous_limit.limit = 1000\n", address, "", never),
-	})
 }
 
 func TestCompare_PathsThatChangeTheirRoute(t *testing.T) {
 	reports := child("/reports", scoped("events:read"))
 	site := strings.Replace(app, anybody, public, 1)
-	const lost = `now get in (was: 403); the route is now "app" (was: "r"); if the application still serves this path, keep a route like "r"`
+	const lost = "opens LETS IN: /reports, which now falls to the route app | who: now any credential (was: a credential with the scope events:read)"
 	run(t, map[string]change{
-		"moved":        {before: app + reports, after: app + child("/analytics", scoped("events:read")), want: []string{"opens /reports, all…" + lost}},
-		"removed":      {before: app + child("/v1", ""), after: app, want: []string{`changes /v1, all methods: the route is now "app" (was: "r")`}},
-		"made exact":   {before: app + reports, after: app + reports + "exact = true", want: []string{"opens /reports except /reports (exact)…" + lost}},
-		"given a host": {before: app + reports, after: app + reports + "host = 'a.example'", want: []string{"opens /reports except a.example/reports…" + lost}},
+		"moved": {before: app + reports, after: app + child("/analytics", scoped("events:read")), want: []string{
+			"moves | r: from /reports to /analytics…keep a route for it",
+			"closes REFUSES some: /analytics, which now falls to a moved route",
+			lost,
+		}},
+		"removed": {before: app + child("/v1", ""), after: app, want: []string{"changes moves | r: removed from /v1"}},
+		"made exact": {before: app + reports, after: app + reports + "exact = true", want: []string{
+			"r: from /reports to /reports (exact)",
+			lost,
+		}},
+		"given a host": {before: app + reports, after: app + reports + "host = 'a.example'", want: []string{
+			"r: from /reports to a.example/reports",
+			lost,
+		}},
 		"paid": {
 			before: app + child("/a", "") + credits + "routes = ['r']", after: app + child("/b", "") + credits + "routes = ['r']",
-			want: []string{"opens /a, all…pay NOTHING…keep a route like", `closes /b, all…pay 1 from "credits"`},
+			want: []string{"opens COSTS LESS: /a, which now falls to the route app | pays, credits: now NOTHING"}, absent: "costs more",
 		},
 		"all other guards": {
 			before: "plans.pro.limit = 100\n" + site +
 				child("/a", "allowed_networks = ['10.0.0.0/8']\nrules = [{ methods = ['POST'], plans = ['pro'], environments = ['live'] }]"),
 			after: "plans.pro.limit = 100\n" + site,
-			want:  []string{"opens POST /a: visitors from 10.0.0.0/8 now get in (was: 401)", "opens POST /a: …outside 10.0.0.0/8", `without the plan "pro"`, "test keys"},
+			want:  []string{"opens LETS ANYBODY IN: /a…a credential in the live environment, with the plan pro, from 10.0.0.0/8"},
 		},
-		"renamed":       {before: app + reports, after: app + strings.Replace(reports, "'r'", "'s'", 1), want: []string{`the route is now "s"`}, absent: "opens"},
+		"renamed":       {before: app + reports, after: app + strings.Replace(reports, "'r'", "'s'", 1), want: []string{"r: now named s"}, absent: "opens"},
 		"widened":       {before: app + child("/reports/old", scoped("events:read")), after: app + reports, absent: "opens"},
-		"no route left": {before: app, after: strings.Replace(app, "'/'", "'/app'", 1), want: []string{"closes every path except /app…404"}, absent: "opens"},
+		"no route left": {before: app, after: strings.Replace(app, "'/'", "'/app'", 1), want: []string{"closes REFUSES all: /, which now falls to no route | who: now nobody (404)"}, absent: "opens"},
 		"methods stop": {
 			before: app, after: app + child("/login", "rules = [{ methods = ['POST'], anonymous = true }]"),
-			want: []string{"closes /login, all methods but POST: everybody with a credential now gets 405 (was: admitted), because the route has no rule for the method"},
+			want: []string{"closes REFUSES all: methods other than POST at r (/login)…now nobody (405), because the route has no rule for the method"},
 		},
 		"a named method stops": {
 			before: strings.Replace(app, "'*'", "'GET', 'PURGE'", 1), after: strings.Replace(app, "'*'", "'GET', 'PURGE'", 1) + child("/a", "rules = [{ methods = ['GET'] }]"),
-			want: []string{"closes PURGE /a: …405"},
+			want: []string{"closes REFUSES all: PURGE at r (/a)…405"},
+		},
+		"moved without its guard": {
+			before: app + reports, after: app + child("/analytics", ""),
+			want: []string{"opens LETS IN: …r (/analytics) | who: now any credential (was: a credential with the scope events:read)"},
+		},
+		"moved onto a guarded path": {
+			before: app + reports + route("blog", "/blog", upstream+public), after: app + reports + route("blog", "/reports/blog", upstream+public),
+			want: []string{"opens LETS ANYBODY IN: /reports/blog, which now falls to a moved route"},
 		},
 		"only the order": {before: app + reports, after: reports + app},
 	})
 }
 
 func TestCompare_Visitors(t *testing.T) {
-	const shared = "10 a minute for each address (shared by all routes without an anonymous_limit)"
+	const shared = "10 requests a minute for each address (shared by routes without an anonymous_limit)"
 	guarded, health := route("r", "/health", upstream+anybody), route("r", "/health", upstream+public)
 	const office = "limits.exempt_networks = ['10.0.0.0/8']\n"
 	run(t, map[string]change{
-		"added":              {after: health, want: []string{"opens /health…visitors…" + shared}},
-		"opened":             {before: guarded, after: health, want: []string{"visitors now get in (was: 401)…" + shared, "still…Bearer token get 401"}},
-		"with its own limit": {after: health + "anonymous_limit.limit = 10", want: []string{"10 a minute for each address"}, absent: shared},
-		"own tokens pass":    {before: guarded, after: health + "credentials = ['x-api-key']", absent: "still"},
+		"added":              {after: health, want: []string{"opens LETS ANYBODY IN: r (/health) | who: now anybody, with " + shared}},
+		"opened":             {before: guarded, after: health, want: []string{shared + "…(was: any credential)…Bearer tokens get 401"}},
+		"with its own limit": {after: health + "anonymous_limit.limit = 10", want: []string{"10 requests a minute for each address"}, absent: shared},
+		"own tokens pass":    {before: guarded, after: health + "credentials = ['x-api-key']", absent: "Bearer"},
 		"exempt networks":    {before: office, after: office + health + "allowed_networks = ['10.1.0.0/16']", want: []string{"from 10.1.0.0/16"}, absent: shared},
 		"a wider network": {
 			before: "limits.exempt_networks = ['10.0.0.0/16']", after: "limits.exempt_networks = ['10.0.0.0/16']\n" + health + "allowed_networks = ['10.0.0.0/8']",
 			want: []string{shared},
 		},
-		"an exemption": {before: health, after: office + health, want: []string{"opens /health…visitors from 10.0.0.0/8 now skip the limit for visitors"}},
+		"an unchanged exemption": {
+			before: office + health, after: office + health + limit("'address'", 20, "1h", ""),
+			want: []string{"p, for everybody from outside 10.0.0.0/8: now 20 requests an hour", "p, for everybody from 10.0.0.0/8: NOT counted"},
+		},
+		"an exemption": {before: health, after: office + health, want: []string{"opens looser: r (/health) | limit, basic limit, for visitors from 10.0.0.0/8: now none"}},
 	})
 }
 
@@ -339,75 +346,151 @@ func TestCompare_CallersThatDoNotPay(t *testing.T) {
 	tiers := app + limit("'owner'", 1000, "month", "plan_limits.pro = 9000")
 	volume := app + limit("'owner'", 1000, "month", "plans = ['pro']")
 	run(t, map[string]change{
-		"test keys":  {before: sold, after: sold + "environments = ['live']", want: []string{"opens…test keys now pay NOTHING"}},
-		"methods":    {before: sold, after: sold + "methods = ['POST']", want: []string{"opens every path, all methods but POST: …pay NOTHING"}},
-		"a new plan": {before: plans + volume, after: "plans.trial.limit = 100\n" + plans + volume, want: []string{`opens…the new plan "trial") pay NOTHING`}},
+		"test keys":  {before: sold, after: sold + "environments = ['live']", want: []string{"opens COSTS LESS…for keys in the test environment: now NOTHING"}},
+		"methods":    {before: sold, after: sold + "methods = ['POST']", want: []string{"opens COSTS LESS: methods other than POST at app (/)…now NOTHING"}},
+		"a new plan": {before: plans + volume, after: "plans.trial.limit = 100\n" + plans + volume, want: []string{"opens FREE for some…with the plan trial): NOTHING, while others spend p"}},
 		"an issuer": {
-			before: plans + volume, after: plans + volume + ci, want: []string{"opens…tokens of https://ci.example now get in…spend no quota or balance"},
+			before: plans + volume, after: plans + volume + ci, want: []string{"opens FREE for some…for tokens of https://ci.example: NOTHING"},
 		},
 		"a seller's issuer": {
 			before: plans + volume, after: plans + volume + ci + "seller = 'org_1'\nclaims.owner = 'c'",
-			want: []string{`tokens of https://ci.example without the plan "pro" now get in…no quota`},
+			want: []string{"FREE for some…tokens of https://ci.example without the plan pro: NOTHING"},
 		},
 		"a plan without a quota of its own": {
 			before: plans + tiers, after: "plans.team.limit = 100\n" + plans + tiers,
-			want: []string{`still…the new plan "team") get 1,000 requests a month for each owner under "p", as without a plan (see its plan_limits)`},
+			want: []string{"still a new plan's limits…with the plan team): 1,000 requests a month for each owner, as without a plan: it has no value in plan_limits"}, absent: "looser",
 		},
-		"a listed plan":  {before: plans + tiers, after: "plans.team.limit = 100\n" + plans + tiers + "plan_limits.team = 5", absent: "still"},
-		"a renamed plan": {before: plans + tiers, after: "plans.top = { limit = 100, original_name = 'pro' }\n" + strings.Replace(tiers, ".pro", ".top", 1)},
-		"a new quota":    {before: plans + app, after: plans + volume, want: []string{`still…without an owner…NOT counted by "p"`}},
+		"a listed plan":  {before: plans + tiers, after: "plans.team.limit = 100\n" + plans + tiers + "plan_limits.team = 5", absent: "no value"},
+		"a renamed plan": {before: plans + tiers, after: "plans.top = { limit = 100, original_name = 'pro' }\n" + strings.Replace(tiers, ".pro", ".top", 1), absent: "|"},
+		"a new quota":    {before: plans + app, after: plans + volume, want: []string{"still leaves out…keys without an owner: NOT counted"}},
 	})
 }
 
 func TestCompare_SeveralAudiences(t *testing.T) {
-	const cure = "the issuer's routes, or require in the rule"
 	two := strings.Replace(ci, "'api'", "['api', 'mcp']", 1)
 	web := strings.ReplaceAll(ci, "ci.", "web.")
 	b := func(require string) string {
 		return route("b", "/b", upstream+"rules = [{ methods = ['*']"+require+" }]")
 	}
+	const onlyCI = ", require.iss = 'https://ci.example'"
 	run(t, map[string]change{
-		"one":           {before: b(""), after: b("") + ci, absent: cure},
-		"two audiences": {before: b(""), after: b("") + two, want: []string{"opens /b…other issuers' tokens now get in…" + cure}},
-		"two issuers":   {before: b("") + ci, after: b("") + ci + web, want: []string{"tokens of https://web.example now get in…" + cure}},
-		"bound":         {before: b(""), after: b("") + ci + "routes = ['*']\n" + web + "routes = ['b']", absent: cure},
-		"required":      {before: ci + web, after: b(", require.iss = 'https://ci.example'") + ci + web, absent: "web.example now get in"},
-		"an issuer with two audiences is required": {
-			before: two, after: b(", require.iss = 'https://ci.example'") + two, want: []string{"opens /b…other issuers' tokens now get in"},
+		"two audiences": {before: b(""), after: b("") + two, want: []string{"opens LETS IN: b (/b)…now accepted for the audience api; or mcp (was: refused)"}},
+		"two issuers":   {before: b("") + ci, after: b("") + ci + web, want: []string{"tokens of https://web.example: now accepted"}, absent: "ci.example"},
+		"required": {
+			before: ci + web, after: b(onlyCI) + ci + web,
+			want: []string{"now only an issuer's token", "tokens of https://ci.example: accepted"}, absent: "web.example",
+		},
+		"another group": {
+			before: b(onlyCI+", require.groups = 'sre'") + ci, after: b(onlyCI+", require.groups = ['sre', 'all']") + ci,
+			want: []string{`opens LETS IN…now accepted for the audience api, and with groups = "all" or groups = "sre" (was: …with groups = "sre")`},
 		},
 	})
 }
 
-func TestCompare_StreamsThatStateTheirInputElsewhere(t *testing.T) {
-	at := func(path, alternative, more, want string) change {
-		routes := app + child(path, post)
-		fields := "cost_fields = ['usage.input_tokens" + alternative + "', 'usage.output_tokens']\n"
-		return change{before: routes, after: routes + tokens + fields + more, want: []string{want}}
+func TestCompare_Who(t *testing.T) {
+	const plans, own = "plans = { free.limit = 9, pro.limit = 9 }\n", "scopes.self_service = ['*']\n"
+	two := func(more string) string {
+		return plans + route("a", "/a", upstream+more+scoped("a:read")) + route("b", "/b", upstream+more+scoped("b:read"))
 	}
-	const messages = "|message.usage.input_tokens"
+	blocked := func(limits string) string { return plans + app + limit("'key'", 9, "1m", limits) }
+	site := route("r", "/", upstream+"credentials = ['x-api-key']\n"+public) + ci
+	guard := route("r", "/", upstream+"credentials = ['scheme:Bearer']\n"+anybody)
 	run(t, map[string]change{
-		"messages":  at("/v1/messages", "", "", "1,000 for those tokens in streamed Anthropic…token_prices would bill all formats alike"),
-		"responses": at("/v1/responses", messages, "", "the default of 4,000 for those tokens in streamed Responses"),
-		"a prefix":  at("/v1", "", "", "1,000 for those tokens in streamed Anthropic"),
-		"cured":     at("/v1/messages", messages, "", "2,000 for 1,000 input and 1,000 output tokens;"),
-		"in a row": {
-			before: app + child("/v1/messages", post),
-			after: app + child("/v1/messages", post+"tag_field = 'model|message.model'") + tokens + "cost_fields = ['usage.input_tokens" + messages + "']\n" +
-				"prices = [{ tags = ['a'], cost_fields = ['usage.input_tokens', 'usage.output_tokens'] }]",
-			want: []string{`the tag "a"…1,000 for those tokens in streamed Anthropic…token_prices would`},
+		"one need changes": {
+			before: two("allowed_networks = ['10.0.0.0/8']\n"), after: two(""),
+			want: []string{"opens LETS IN: a and b | who, network: now any (was: from 10.0.0.0/8)"}, absent: "a:read",
 		},
-		"a price sheet": {
-			before: app + child("/v1", post),
-			after: app + child("/v1", post) + tokens + "token_prices = { input = 3000000, cached_input = 300000, output = 15000000 }\n" +
-				"prices = [{ tags = ['small'], token_prices = { input = 1000000, output = 1000000 } }]",
-			want:   []string{`the tag "small": 2,000 for 1,000 input…12,000 with 10,000 cached…any other tag: 18,000 for 1,000 input…21,000 with 10,000 cached`},
-			absent: "would bill",
+		"a need goes beside another change": {
+			before: two("allowed_networks = ['10.0.0.0/8']\n"), after: strings.Replace(two(""), "a:read", "a:list", 1),
+			want: []string{"a (/a) | who: now a credential with the scope a:list, ANY network (was: a credential with the scope a:read, from 10.0.0.0/8)"},
 		},
-		"no format": {
-			before: app + child("/mcp", post), after: app + child("/mcp", post) + tokens + "cost_fields = ['result._meta.cost']",
-			want: []string{"1,000 for a response with 1,000 in result._meta.cost; the default of 4,000 for a response that states no cost"},
+		"customers' viewers": {
+			before: own + app + child("/a", scoped("a:read")), after: own + app + child("/a", scoped("a:write")),
+			want: []string{"closes REFUSES some: r (/a) | who, roles of signed-in users: now all but viewer (was: all)"},
+		},
+		"strangers pass a new guard": {
+			before: open + own + app + child("/a", ""), after: open + own + app + child("/a", scoped("a:read")),
+			want: []string{"still REFUSES some: r (/a) | who, ordinary accounts: ANYBODY WHO REGISTERS gets in"},
+		},
+		"alternatives": {
+			before: blocked(""), after: blocked("environments = ['test']\nplan_limits.free = 0"),
+			want: []string{"closes REFUSES some: app (/) | who: now a credential in the live environment; or a credential without the plan free (was: any credential)"},
+		},
+		"no line explains it": {
+			before: app + limit("'user'", 9, "1m", "") + ci, after: plans + app + limit("'user'", 9, "1m", "plan_limits.free = 0") + ci,
+			want: []string{"closes REFUSES some: app (/) | who, for signed-in users with the plan free: now refused (was: admitted)"},
+		},
+		"a guard takes the application's token": {
+			before: site, after: guard + ci, want: []string{"app, issuer's token: now removed (see forward_token) (was: passed on)"}, absent: "opens",
+		},
+		"a site without owners hears of none": {before: site, after: guard + ci, absent: "owner"},
+		"forward_token goes": {
+			before: guard + "forward_token = true\n" + ci, after: guard + ci,
+			want: []string{"changes changes: r (/) | app, issuer's token: now removed (see forward_token) (was: passed on)"}, absent: "do not show",
+		},
+		"a public route stops reading keys": {
+			before: site, after: strings.Replace(site, "['x-api-key']", "[]", 1),
+			want: []string{"opens…read from: now nowhere (was: X-API-Key)…count as visitors"}, absent: "limit,",
+		},
+		"a seller's issuer loses its seller": {
+			before: plans + app + ci + "seller = 'org_1'\nclaims.owner = 'c'", after: plans + app + ci,
+			want: []string{"opens looser: app (/) | limit, basic limit, for tokens of https://ci.example with a plan: now 100…(was: 9 requests"}, absent: "closes",
 		},
 	})
+}
+
+func TestCompare_NamesWhatNoCardShows(t *testing.T) {
+	const unseen = "The cards do not show the change of "
+	run(t, map[string]change{
+		"a claim": {before: app + ci + "claims.user = 'a'", after: app + ci + "claims.user = 'b'", want: []string{unseen + "claims.user. Check its value above."}},
+		"beside a line": {
+			before: app, after: "limits.api_key.limit = 5\n" + app + "forward_preflights = true",
+			want: []string{unseen + "forward_preflights.", "closes tighter…now 5 requests"},
+		},
+		"another limit":        {before: app, after: "limits.sign_in.limit = 5\n" + app, want: []string{unseen + "limits.sign_in.limit."}},
+		"an idle policy":       {before: app + limit("'key'", 1, "1m", "shadow = true"), after: app + limit("'key'", 2, "1m", "shadow = true"), want: []string{unseen + "limit."}},
+		"a timeout is no news": {before: app, after: app + "timeout = '5s'"},
+	})
+}
+
+func TestCompare_EachFieldOfAPriceChangesALine(t *testing.T) {
+	prices := app + child("/v1", post) + credits + `routes = ['r']
+refund = ['5xx']
+hold = 4000
+hold_per_kib = 250
+cost_default = 60000
+cost_per_event = 20
+token_prices = { input = 3000, cached_input = 300, cache_write = 3750, output = 15000 }
+cost_fields = ['usage.searches']
+cost_per_million = [7000]
+prices = [
+  { tags = ['small*'], token_prices = { input = 100, output = 400 }, cost_default = 900, cost_per_event = 5 },
+  { tags = ['flat'], cost = 77 },
+]
+`
+	cases := map[string]change{}
+	for _, c := range [][3]string{
+		{"refund = ['5xx']", "", "closes costs more…refund: now none: failed requests pay too (was: after 5xx)"},
+		{"['5xx']", "['4xx', '5xx']", "opens COSTS LESS…refund: now after 4xx or 5xx (was: after 5xx)"},
+		{"hold = 4000", "hold = 4000000", "closes costs more…hold: now 4,000,000…(was: 4,000,"},
+		{"kib = 250", "kib = 25", "hold: now…25 for each KiB…(was: …250 for each KiB"},
+		{"= 60000", "= 600000", "closes costs more…models without a row, no usage stated: now 600,000 (was: 60,000)"},
+		{"event = 20", "event = 2", "opens COSTS LESS…models without a row, unfinished stream: now 2 for each event (was: 20 for each event)"},
+		{"input = 3000", "input = 3001", "closes costs more…models without a row: now input 3,001,"},
+		{"cached_input = 300", "cached_input = 30", "opens COSTS LESS…now input 3,000, cached_input 30,"},
+		{"write = 3750", "write = 375", "opens COSTS LESS…cache_write 375,…(was: …cache_write 3,750"},
+		{"output = 15000", "output = 1500", "opens COSTS LESS…output 1,500 for a million tokens"},
+		{"usage.searches", "usage.fetches", "surcharges: now usage.fetches 7,000 for a million (was: usage.searches 7,000"},
+		{"[7000]", "[700]", "opens COSTS LESS…surcharges: now usage.searches 700 for"},
+		{"input = 100, output = 400", "input = 400, output = 100", "opens COSTS LESS in part…model small*: now input 400, output 100 for"},
+		{"= 900", "= 90", "opens COSTS LESS…model small*, no usage stated: now 90 (was: 900)"},
+		{"event = 5", "event = 6", "closes costs more…model small*, unfinished stream: now 6 for each event"},
+		{"cost = 77", "cost = 7", "opens COSTS LESS…model flat: now 7 a request (was: 77 a request)"},
+		{"'flat'", "'level'", "model flat: now input 3,000…(was: 77 a request)"},
+	} {
+		cases[c[0]+" becomes "+c[1]] = change{before: prices, after: strings.Replace(prices, c[0], c[1], 1), want: c[2:], absent: "do not show"}
+	}
+	run(t, cases)
 }
 
 func TestCompare_SaysWhatIsCountedAndMatched(t *testing.T) {
@@ -421,18 +504,17 @@ func TestCompare_SaysWhatIsCountedAndMatched(t *testing.T) {
 		return "prices = [{ tags = ['" + tag + "'], token_prices = { input = 1, output = 1 } }]"
 	}
 	run(t, map[string]change{
-		"a limit without prices": {before: routes, after: daily(post, ""), want: []string{"get 5,000,000 requests a day for each owner"}},
-		"a route's cost":         {before: app + child("/v1", heavy), after: daily(heavy, ""), want: []string{"get 5,000,000 a day"}, absent: "requests a day"},
-		"token prices":           {before: routes, after: daily(post, sheet), want: []string{"get 5,000,000 a day"}, absent: "requests a day"},
-		"a whole tag":            {before: routes, after: routes + tokens + sheet + row("small"), want: []string{`"small"…must match exactly, without a date`}},
-		"a prefix":               {before: routes, after: routes + tokens + sheet + row("small*"), want: []string{`"small*"`}, absent: "exactly"},
+		"a limit without prices": {before: routes, after: daily(post, ""), want: []string{"now 5,000,000 requests a day for each owner"}},
+		"a route's cost": {before: app + child("/v1", heavy), after: daily(heavy, ""), want: []string{
+			"now 5,000,000 units a day",
+			"5 a request",
+		}, absent: "requests a day"},
+		"token prices": {before: routes, after: daily(post, sheet), want: []string{"now 5,000,000 units a day"}, absent: "requests a day"},
+		"a whole tag":  {before: routes, after: routes + tokens + sheet + row("small"), want: []string{"model small: input 1, output 1…must match exactly, without a date"}},
+		"a prefix":     {before: routes, after: routes + tokens + sheet + row("small*"), want: []string{"model small*"}, absent: "exactly"},
 		"the model as tag_field": {
 			before: routes, after: app + child("/v1", post+"tag_field = 'model'") + tokens + sheet + row("small"),
-			want: []string{`"small": 1 for 1,000 input and 1,000 output tokens;`}, absent: "would bill",
-		},
-		"another field for some formats": {
-			before: routes, after: app + child("/v1", post+"tag_field = 'model|tier'") + tokens + sheet + row("small"),
-			want: []string{`"small"…18,000 for those tokens in streamed`}, absent: "would bill",
+			want: []string{"model small: input 1, output 1 for a million tokens"},
 		},
 	})
 }
@@ -445,16 +527,30 @@ func TestTable(t *testing.T) {
 	}
 	const head, policy = "plans.pro.limit = 600\n", credits + "routes = ['api']\n"
 	got := lines(compare(t, nil, load(t, edition, head+routes[0]+routes[1]+policy)))
-	const visitors, free = "10 a minute for each address (shared by all routes without an anonymous_limit)", "no quota or balance"
+	const visitors = "10 requests a minute for each address (shared by routes without an anonymous_limit)"
+	const free = "nothing, because no quota or balance counts the request"
+	const api, writes, staff = "admits api  /api | ", ", methods other than GET", "admits staff  /staff | "
+	const accounts, roles = "ordinary accounts: refused, because scopes.self_service lacks the scope", "roles of signed-in users: all but viewer"
 	want := []string{
-		`admits basic limits: authenticated callers with the plan "pro" get 600 a minute for each key or user`,
-		`admits basic limits: authenticated callers without the plan "pro" get 100 a minute for each key or user`,
-		"admits basic limits: visitors get " + visitors,
-		`admits /api, all methods but GET: customers' keys with the scope "api:write" get in, and pay 1 from "credits"`,
-		"admits GET /api: everybody with a credential gets in, and spends " + free,
-		"admits GET /api: visitors get in, and get " + visitors + ", and spend " + free,
-		"admits /staff, all methods: a seller's signed-in staff with the role admin, member or owner from 10.0.0.0/8, " +
-			`and a seller's keys with the scope "staff:use" from 10.0.0.0/8 get in, and spend ` + free,
+		"admits basic limits | limit, basic limit, for callers with the plan pro: 600 requests a minute for each key or user",
+		"admits basic limits | limit, basic limit, for callers without the plan pro: 100 requests a minute for each key or user",
+		"admits basic limits | limit, basic limit, for visitors: " + visitors,
+		api + "who, GET: anybody",
+		api + "who" + writes + ": a credential with the scope api:write",
+		api + "who" + writes + ", " + accounts,
+		api + "who" + writes + ", " + roles,
+		api + "who" + writes + ", refused for lack of a balance: your signed-in staff and keys without an owner",
+		api + "limit, GET, basic limit, for visitors: " + visitors,
+		api + "pays, GET: " + free,
+		api + "pays" + writes + ", credits: 1 a request",
+		api + "pays" + writes + ", credits, refund: none: failed requests pay too",
+		api + "pays" + writes + ", credits, balance: one balance for each owner",
+		api + "app: http://app",
+		staff + "who: a credential with the scope staff:use, from 10.0.0.0/8",
+		staff + "who, " + accounts,
+		staff + "who, " + roles,
+		staff + "pays: " + free,
+		staff + "app: http://app",
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
@@ -523,13 +619,5 @@ func TestCompare_WithoutTimeTheChangedRoutesComeFirst(t *testing.T) {
 		if diff := cmp.Diff(lines(want), lines(got)); left > 0 && (diff != "" || len(want) == 0) {
 			t.Errorf("want the rows of the changed route (-want +got):\n%s", diff)
 		}
-	}
-}
-
-func TestAbridged_KeepsEveryRowThatOpens(t *testing.T) {
-	t.Parallel()
-	rows := slices.Concat(slices.Repeat([]effects.Effect{{Kind: effects.Opens}}, 30), slices.Repeat([]effects.Effect{{Kind: effects.Closes}}, 30))
-	if got := len(effects.Abridged(rows)); got != 50 {
-		t.Errorf("got %d rows, want 30 that open and 20 others", got)
 	}
 }

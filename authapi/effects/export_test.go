@@ -4,8 +4,10 @@ import (
 	"context"
 	"net/http"
 	"net/netip"
+	"slices"
 
 	"sluice/authapi/credential"
+	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 )
 
@@ -18,6 +20,9 @@ type Cell struct {
 	SentIn             string
 	From               netip.Addr // zero for an address that no setting names
 	Result             *Result
+	Token              bool // the application gets an issuer's token
+	Anonymous          bool
+	Sold               bool // it spends a quota or a balance
 	Responses          []Response
 }
 
@@ -41,6 +46,8 @@ func EachCell(ctx context.Context, settings *Settings, visit func(*Cell)) error 
 				cell := &Cell{
 					Method: method, Host: a.SampleHost, Path: a.SamplePath, Proxied: a.proxied, Kind: string(p.caller.kind),
 					Credential: c.credentialOf(p.caller), SentIn: p.caller.traits[byPlace], Result: p.after.result(),
+					Token: p.after.token && p.caller.kind == issuerToken, Anonymous: p.after.anonymous,
+					Sold: slices.ContainsFunc(p.after.limits, func(s policy.Spending) bool { return s.Sold }),
 				}
 				if p.caller.traits[byNetwork] != "" {
 					cell.From = p.caller.address

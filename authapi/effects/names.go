@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"sluice/authapi/policy"
@@ -98,26 +97,13 @@ func valuesOf(callers [][traits]string, t trait) (values []string) {
 	return values
 }
 
-// naming is the name of a row's callers, and the same for JSON.
+// naming is the name of some callers, and the same for JSON.
 type naming struct {
 	text    string
-	parts   int // how many groups the text names
 	callers []Caller
 }
 
-// sentence returns the name before a change's text.
-func (n *naming) sentence(text string) string {
-	if strings.HasPrefix(text, "the route is") || strings.HasPrefix(text, "requests now") {
-		return text // it is the same for every caller that gets in
-	}
-	verbs := strings.NewReplacer("{s}", "", "{es}", "", "{are}", "are")
-	if (strings.HasPrefix(n.text, "everybody") && n.parts == 1) || n.text == anybodyWhoRegisters {
-		verbs = strings.NewReplacer("{s}", "s", "{es}", "es", "{are}", "is")
-	}
-	return n.text + " " + verbs.Replace(text)
-}
-
-const anybodyWhoRegisters, everyCredential = "anybody who registers", "everybody with a credential"
+const everyCredential = "callers with a credential"
 
 // group is classes that have a name together.
 type group struct {
@@ -136,13 +122,13 @@ func (c *comparison) groups() []group {
 	credentials := slices.Concat(of(accountSession, sellerSession), of(keyKinds...), tokens)
 	groups := []group{
 		{"visitors", of(visitor)}, {"requests with the application's own Bearer token", of(otherService)},
-		{"signed-in ordinary accounts", of(accountSession)}, {"a seller's signed-in staff", of(sellerSession)},
-		{"ordinary accounts' keys", of(accountKey)}, {"customers' keys", of(customerKey)}, {"a seller's keys without an owner", of(ownerlessKey)},
+		{"signed-in ordinary accounts", of(accountSession)}, {"your signed-in staff", of(sellerSession)},
+		{"ordinary accounts' keys", of(accountKey)}, {"customers' keys", of(customerKey)}, {"keys without an owner", of(ownerlessKey)},
 	}
 	for _, who := range tokens {
 		name := "tokens of " + who.issuer
 		if slices.ContainsFunc(tokens, func(other class) bool { return other.issuer == who.issuer && other != who }) {
-			name += " for " + strconv.Quote(who.audience)
+			name += " for " + who.audience
 		}
 		groups = append(groups, group{name, []class{who}})
 	}
@@ -151,69 +137,56 @@ func (c *comparison) groups() []group {
 		group{everyCredential, credentials}, group{"everybody", append(credentials, class{kind: visitor})})
 }
 
-// name names the callers of a row.
-func (c *comparison) name(r *row) (n naming) {
-	groups := c.groups()
-	var conditions []condition
-	classes := map[condition][]class{}
+// name names the callers in yes, as opposed to those in no. A caller that is in both counts as one of yes.
+func (c *comparison) name(yes, no callerSet) (n naming) {
+	groups, opposed := c.groups(), map[class][][traits]string{}
+	for who := range no {
+		if !yes[who] {
+			opposed[who.class] = append(opposed[who.class], who.traits)
+		}
+	}
+	// alike is the classes that meet one condition.
+	type alike struct {
+		box
+		needs   [traits]string
+		classes []class
+	}
+	var conditions []alike
 	for _, who := range append(groups[len(groups)-1].members, class{kind: otherService}) {
-		yes, no := r.yes.ofClass(who), r.no.ofClass(who)
-		if yes == nil {
+		members := yes.ofClass(who)
+		if members == nil {
 			continue
 		}
-		for _, b := range boxes(yes, no) {
+		for _, b := range boxes(members, opposed[who]) {
 			n.callers = append(n.callers, c.expand(who, &b)...)
-			if who.kind == otherService && r.yes.ofClass(class{kind: visitor}) != nil {
-				continue // the route has not read that token
+			needs := c.needsOf(&b, opposed[who])
+			i := slices.IndexFunc(conditions, func(other alike) bool { return other.needs == needs })
+			if i < 0 {
+				i, conditions = len(conditions), append(conditions, alike{box: b, needs: needs})
 			}
-			cond := c.conditionOf(&b, no)
-			conditions, classes[cond] = addNew(conditions, cond), append(classes[cond], who)
+			conditions[i].classes = append(conditions[i].classes, who)
 		}
 	}
 	var names []string
 	for _, cond := range conditions {
-		var parts []string
-		for _, name := range cover(groups, classes[cond]) {
-			parts = append(parts, cond.qualify(name))
+		fits := func(who class) bool {
+			return slices.Contains(cond.classes, who) || !slices.ContainsFunc(opposed[who], cond.has)
 		}
-		// "Ordinary accounts and customers' keys" would read as two kinds of keys.
-		slices.SortStableFunc(parts, func(a, b string) int { return strings.Count(b, "keys") - strings.Count(a, "keys") })
-		if len(parts) > 1 && cond.text != "" {
-			cond.text = " (each" + cond.text + ")"
-		}
-		names, n.parts = append(names, list(parts, "and")+cond.text), n.parts+len(parts)
+		names = append(names, callersText(cover(groups, cond.classes, fits), cond.needs))
 	}
-	n.text = c.withStrangers(r, strings.Join(names, ", and "))
+	n.text = strings.Join(names, ", and ")
 	return n
 }
 
-// withStrangers says in a name that anybody can become one of the callers, if the row lets such a caller in.
-func (c *comparison) withStrangers(r *row, name string) string {
-	stranger, others := false, false
-	for who := range r.yes {
-		stranger = stranger || (who.kind.ofAccount() && who.traits[byPlan] == "")
-		others = others || !who.kind.ofAccount() || who.traits[byNetwork] != ""
-	}
-	getsIn := strings.HasPrefix(r.text, "get{s} in") || strings.HasPrefix(r.text, "now get{s} in")
-	switch {
-	case !stranger || !getsIn || c.after.Auth.RegistrationClosed || r.yes.ofClass(class{kind: visitor}) != nil:
-		return name
-	case others:
-		return name + " (which includes " + anybodyWhoRegisters + ")"
-	}
-	return anybodyWhoRegisters
-}
-
-// cover returns few names for some classes.
-func cover(groups []group, classes []class) (names []string) {
+// cover returns few names for some classes. A name may include other classes that fit.
+func cover(groups []group, classes []class, fits func(class) bool) (names []string) {
 	for left := slices.Clone(classes); len(left) > 0; {
 		var best *group
 		most := 0
 		for i := range groups {
 			g := &groups[i]
 			covered := len(slices.DeleteFunc(slices.Clone(left), func(c class) bool { return !slices.Contains(g.members, c) }))
-			disagrees := slices.ContainsFunc(g.members, func(c class) bool { return !slices.Contains(classes, c) })
-			if covered > most && !disagrees {
+			if covered > most && !slices.ContainsFunc(g.members, func(c class) bool { return !fits(c) }) {
 				best, most = g, covered
 			}
 		}
@@ -222,23 +195,21 @@ func cover(groups []group, classes []class) (names []string) {
 	return names
 }
 
-// condition is a box in words.
-type condition struct {
-	environment string // "" for both
-	text        string
-}
-
-// qualify returns a name in the form that goes before the condition's text.
-func (c condition) qualify(name string) string {
-	if name == everyCredential && c.text != "" {
-		return "authenticated callers"
+// callersText returns the names of groups with their needs.
+func callersText(names []string, needs [traits]string) string {
+	condition := conditionText(needs)
+	switch {
+	case condition == "":
+	case len(names) > 1:
+		return list(names, "and") + " (each" + condition + ")"
+	case names[0] == everyCredential:
+		return "callers" + condition
 	}
-	return strings.Replace(name, "keys", strings.TrimSpace(c.environment+" keys"), 1)
+	return list(names, "and") + condition
 }
 
-// conditionOf words a box. no are the callers of its class that disagree.
-func (c *comparison) conditionOf(b *box, no [][traits]string) (cond condition) {
-	var parts []string
+// needsOf words each trait of a box. no are the callers of its class that disagree.
+func (c *comparison) needsOf(b *box, no [][traits]string) (needs [traits]string) {
 	for t := range traits {
 		values := b[t]
 		if values == nil {
@@ -247,34 +218,52 @@ func (c *comparison) conditionOf(b *box, no [][traits]string) (cond condition) {
 		// If the plain case is among the values, the box is named by what it lacks.
 		wider := *b
 		wider[t] = nil
-		word, others := "with", valuesOf(slices.DeleteFunc(slices.Clone(no), func(who [traits]string) bool { return !wider.has(who) }), t)
-		if slices.Contains(values, "") {
-			word, values, others = "without", others, nil
+		lacks, others := slices.Contains(values, ""), valuesOf(slices.DeleteFunc(slices.Clone(no), func(who [traits]string) bool { return !wider.has(who) }), t)
+		if lacks {
+			values, others = others, nil
 		}
-		switch t {
+		switch word := either(lacks, "without ", "with "); t {
 		case byEnvironment:
-			cond.environment = cmp.Or(b[t][0], state.EnvLive)
+			needs[t] = "in the " + cmp.Or(b[t][0], state.EnvLive) + " environment"
 		case byRole:
-			parts = append(parts, "with the role "+list(values, "or"))
+			needs[t] = "with the role " + list(values, "or")
 		case byPlan:
-			parts = append(parts, word+" "+c.plansText(values))
+			needs[t] = word + c.plansText(values)
 		case byScopes:
-			parts = append(parts, word+" "+scopesText(values, others))
+			needs[t] = word + scopesText(values, others)
 		case byIssuerClaims, byClaims:
-			parts = append(parts, word+" the claims "+strings.Join(values, " or "))
+			needs[t] = word + "the claims " + list(values, "or")
 		case byPlace:
-			parts = append(parts, "using "+placesText(values))
+			needs[t] = "using " + placesText(values)
 		case byNetwork:
-			parts = append(parts, map[string]string{"with": "from ", "without": "from outside "}[word]+strings.Join(values, ", "))
+			needs[t] = either(lacks, "from outside ", "from ") + strings.Join(values, ", ")
 		}
 	}
-	for i, part := range parts {
-		if i > 0 && strings.HasPrefix(part, "with") {
-			cond.text += " and"
-		}
-		cond.text += " " + part
+	return needs
+}
+
+// conditionText returns needs as they follow a name, or "".
+func conditionText(needs [traits]string) string {
+	return prefixed(" ", strings.Join(slices.DeleteFunc(needs[:], func(need string) bool { return need == "" }), ", "))
+}
+
+// needNames are the subjects of the needs that can change alone.
+var needNames = [traits]string{byEnvironment: "environment", byPlan: "plan", byScopes: "scope", byNetwork: "network"}
+
+// needsText says who gets in, if k is the first kind of caller that does.
+func needsText(k kind, needs [traits]string) string {
+	switch condition := conditionText(needs); {
+	case k == visitor:
+		return "anybody" + condition
+	case k == issuerToken:
+		return "only an issuer's token" + condition
+	case k.hasSession():
+		return "only a signed-in user" + condition
+	case condition == "":
+		return "any credential"
+	default:
+		return "a credential" + condition
 	}
-	return cond
 }
 
 // scopesText names sets of scopes. others are those that the row does not hold for.
@@ -290,17 +279,10 @@ func scopesText(sets, others []string) string {
 			text = "only the scope "
 		}
 		if !slices.ContainsFunc(sets, func(other string) bool { return includes(set, other) && !includes(other, set) }) {
-			names = append(names, strings.Join(quoteAll(strings.Fields(set)), " plus "))
+			names = append(names, strings.Join(strings.Fields(set), " plus "))
 		}
 	}
 	return text + list(names, "or")
-}
-
-func quoteAll(values []string) (quoted []string) {
-	for _, value := range values {
-		quoted = append(quoted, strconv.Quote(value))
-	}
-	return quoted
 }
 
 func (c *comparison) plansText(stored []string) string {
@@ -308,13 +290,10 @@ func (c *comparison) plansText(stored []string) string {
 	for _, plan := range stored {
 		names = append(names, c.planName(plan))
 	}
-	switch {
-	case len(stored) == 1 && c.isNewPlan(stored[0]):
-		return "the new plan " + strconv.Quote(names[0])
-	case len(stored) > 1 && len(stored) == len(c.plans)-1:
+	if len(stored) > 1 && len(stored) == len(c.plans)-1 {
 		return "a plan"
 	}
-	return "the plan " + list(quoteAll(names), "or")
+	return "the plan " + list(names, "or")
 }
 
 // planName returns the newest name of a plan.

@@ -1,233 +1,278 @@
 package effects
 
 import (
-	"fmt"
+	"iter"
+	"math"
 	"slices"
-	"strconv"
 	"strings"
 
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/price"
 	"sluice/authapi/requestlog"
 	"sluice/limiter"
 )
 
-// This file compares and words prices.
+// This file compares prices as the settings write them. The made-up responses show only what those cannot.
 
-// addPriceChange adds how the cost changes under a policy that counts the request in both versions.
-func (d *difference) addPriceChange(was, is *cell, old, now *policy.Spending) {
-	before, after := was.quotes[old.Stored], is.quotes[now.Stored]
-	if before == nil && after == nil {
-		text := fmt.Sprintf("spend{s} %s units of the limits for a request (was: %s)", number(now.Cost), number(old.Cost))
-		if now.Rule.Algorithm == limiter.Balance {
-			text = fmt.Sprintf("pay{s} %s from %q (was: %s)", number(now.Cost), now.Policy, number(old.Cost))
-		} else if !now.Basic && now.Cost != is.limits[0].Cost {
-			text = fmt.Sprintf("spend{s} %s of %q for a request (was: %s)", number(now.Cost), now.Policy, number(old.Cost))
-		}
-		if old.Cost != now.Cost {
-			d.add(now.Cost < old.Cost, now.Cost > old.Cost, text)
-		}
-		return
-	}
-	before, after = orFixed(before, after, old.Cost), orFixed(after, before, now.Cost)
-	cheaper, dearer := false, false
-	for i := range after {
-		cheaper, dearer = cheaper || after[i].units < before[i].units, dearer || after[i].units > before[i].units
-	}
-	if cheaper || dearer {
-		d.add(cheaper, dearer, fmt.Sprintf("pay{s} from %q: %s", now.Policy, quotesText(before, after)))
-	}
+// priced is what one policy of one version asks for a request.
+type priced struct {
+	*policy.Spending
+	policy *policy.Policy
+	quotes []quote
 }
 
-// orFixed returns quotes. If they are nil, it returns the responses of other at a fixed cost.
-func orFixed(quotes, other []quote, cost int64) []quote {
-	if quotes != nil {
-		return quotes
+// priced returns nil for a basic limit.
+func (v *version) priced(in *cell, s *policy.Spending) *priced {
+	if s.Basic {
+		return nil
 	}
-	for _, q := range other {
-		quotes = append(quotes, quote{response: q.response, units: cost, basis: requestlog.BasisFixed})
-	}
-	return quotes
+	return &priced{s, v.configured(s.Stored), in.quotes[s.Stored]}
 }
 
-// firstPrice returns one of the prices that a request pays from a balance.
-func firstPrice(c *cell, s *policy.Spending) string {
-	if s.ReadsResponse {
-		return "what the response states"
-	}
-	return number(s.Cost)
+// value is a part of a price.
+type value struct {
+	text  string
+	usual bool // a card leaves it out
+	// amounts has what callers pay, by what they pay for.
+	amounts map[string]int64
 }
 
-// quotesText words the prices of responses. If before is not nil, it has the same responses, and only changed prices are named.
-func quotesText(before, after []quote) string {
-	var tags []string
-	for _, q := range after {
-		tags = addNew(tags, q.tag)
+func amount(n int64, text string) value { return value{text: text, amounts: map[string]int64{"": n}} }
+
+// priceTopics are the keys of values.
+var priceTopics = []topic{topicPrice, topicSurcharges, topicDefault, topicPerEvent, topicUnpriced, topicHold, topicRefund, topicBalance}
+
+// values returns the price for a tag, which is "" for one that no row lists. p may be nil.
+func (p *priced) values(tag string) map[topic]value {
+	if p == nil {
+		return nil
 	}
-	// The tags have equally many responses, in the same order.
-	n := len(after) / len(tags)
-	textOf := func(i int) string {
-		if before == nil {
-			return tagText(nil, after[i*n:(i+1)*n])
-		}
-		return tagText(before[i*n:(i+1)*n], after[i*n:(i+1)*n])
+	fixed, isBalance := amount(p.Cost, number(p.Cost)+" a request"), p.Rule.Algorithm == limiter.Balance
+	fixed.usual = p.Cost == 1 && !isBalance // the limit says "requests"
+	values := map[topic]value{topicRefund: p.refund()}
+	if p.Sold || p.Prices != nil { // other limits count the route's cost
+		values[topicPrice] = fixed
 	}
-	var texts, unchanged []string
-	var caveat string
-	tagsByText, untagged := map[string][]string{}, textOf(0)
-	for i := 1; i < len(tags); i++ {
-		text := textOf(i)
-		if text != untagged && text != "" && !strings.HasSuffix(tags[i], "*") {
-			caveat = " (a tag without * must match exactly, without a date after it)"
-		}
-		switch text {
-		case untagged:
-		case "":
-			unchanged = append(unchanged, strconv.Quote(tags[i]))
-		default:
-			texts, tagsByText[text] = addNew(texts, text), append(tagsByText[text], strconv.Quote(tags[i]))
-		}
+	if isBalance {
+		values[topicBalance] = value{text: "one balance " + counterText(p.Spending)}
 	}
-	for i, text := range texts {
-		texts[i] = "with the tag " + list(tagsByText[text], "or") + ": " + text
+	if !p.ReadsResponse {
+		return values
 	}
-	switch {
-	case untagged != "" && unchanged != nil:
-		texts = append(texts, "with "+map[bool]string{true: "any", false: "any other"}[texts == nil]+" tag but "+list(unchanged, "or")+": "+untagged)
-	case untagged != "" && texts != nil:
-		texts = append(texts, "with any other tag: "+untagged)
-	case untagged != "":
-		texts = append(texts, untagged)
+	values[topicHold], values[topicUnpriced] = p.hold(), p.unpriced()
+	row := p.Prices.Untagged
+	if p.Tagged && tag != "" {
+		row = p.Prices.For(matching(tag))
 	}
-	return strings.Join(texts, " | ") + caveat
+	if row.Finder == nil {
+		q := p.quotes[slices.IndexFunc(p.quotes, func(q quote) bool { return q.response == response{tag: tag, usage: statesNothing} })]
+		values[topicPrice] = amount(q.units, number(q.units)+" a request")
+		return values
+	}
+	s := row.Source(p.policy.Cost)
+	values[topicPrice], values[topicDefault] = fieldsValue(&s), amount(row.DefaultCost(p.Cost), number(row.DefaultCost(p.Cost)))
+	if s.Tokens != nil {
+		values[topicPrice], values[topicSurcharges] = sheetValue(s.Tokens), fieldsValue(&s)
+	}
+	values[topicPerEvent] = perEventValue(&s)
+	return values
 }
 
-// tagText is quotesText for the responses with one tag.
-func tagText(before, after []quote) string {
-	amounts := make([]string, len(after)) // "" for those that do not change
-	for i := range after {
-		switch amount := amountText(&after[i]); {
-		case before == nil:
-			amounts[i] = amount
-		case before[i].units != after[i].units:
-			amounts[i] = amount + " (was: " + number(before[i].units) + ")"
-		}
+// perEventValue has its amount in millionths.
+func perEventValue(s *price.Source) value {
+	v := amount(s.PerEvent*1e6, number(s.PerEvent)+" for each event")
+	switch v.usual = s.PerEvent == 0; {
+	case v.usual && s.Tokens != nil:
+		v.text, v.amounts[""] = "a token of output for each event", s.Tokens.Output
+	case v.usual:
+		v.text, v.amounts[""] = "the default", math.MaxInt64
 	}
-	if !slices.ContainsFunc(amounts, func(amount string) bool { return amount != amounts[0] }) {
-		return amounts[0]
-	}
-	ofModel := func(q quote) bool { return q.usage == statesTokens && q.stated() }
-	if !slices.ContainsFunc(after, ofModel) && !slices.ContainsFunc(before, ofModel) {
-		if text := usagesText(after, amounts, statesFields, statesNothing); text != "" {
-			return text
-		}
-	}
-	if text := usagesText(after, amounts, statesTokens, statesCached, statesIfAsked, streamWithout); text != "" {
-		return text + formatsCure(after)
-	}
-	return usagesText(after, amounts, statesFields, statesNothing)
+	return v
 }
 
-// formatsCure returns advice if the same tokens cost more in one format than in another, and otherwise "".
-func formatsCure(quotes []quote) string {
-	var amounts []int64
-	for _, q := range quotes {
-		if q.usage == statesTokens && !q.hasSheet {
-			amounts = addNew(amounts, q.units)
+func sheetValue(s *price.Sheet) value {
+	text := "input " + number(s.Input)
+	if s.CachedInput != s.Input {
+		text += ", cached_input " + number(s.CachedInput)
+	}
+	if s.CacheWrite != s.Input {
+		text += ", cache_write " + number(s.CacheWrite)
+	}
+	amounts := map[string]int64{"input": s.Input, "cached_input": s.CachedInput, "cache_write": s.CacheWrite, "output": s.Output}
+	return value{text: text + ", output " + number(s.Output) + " for a million tokens", amounts: amounts}
+}
+
+// fieldsValue returns what a source reads from fields and headers.
+func fieldsValue(s *price.Source) value {
+	v := value{amounts: map[string]int64{}}
+	var fields []string
+	for i, field := range s.Fields {
+		if v.amounts[field] = 1e6; s.PerMillion != nil {
+			v.amounts[field], field = s.PerMillion[i], field+" "+number(s.PerMillion[i])
+		}
+		fields = append(fields, field)
+	}
+	parts := []string{prefixed("what the response states in ", strings.Join(fields, " plus "))}
+	if s.PerMillion != nil {
+		parts[0] = strings.Join(fields, ", ") + " for a million"
+	}
+	if s.Header != "" {
+		v.amounts[s.Header+":"], parts = 1e6, append(parts, "what the header "+s.Header+" states")
+	}
+	v.text = strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), "; or ")
+	if v.text == "" {
+		v.text, v.usual = "none", true
+	}
+	return v
+}
+
+func (p *priced) hold() value {
+	v := value{text: number(p.Cost), amounts: map[string]int64{"": p.Cost, "KiB": p.policy.HoldPerKiB}}
+	if p.policy.HoldPerKiB > 0 {
+		v.text += ", and " + number(p.policy.HoldPerKiB) + " for each KiB of the body,"
+	}
+	v.text += " must be there at the start"
+	return v
+}
+
+func (p *priced) refund() value {
+	v := value{text: "none: failed requests pay too", usual: p.Rule.Algorithm != limiter.Balance && !p.ReadsResponse, amounts: map[string]int64{}}
+	for _, status := range p.policy.Refund {
+		v.text, v.usual, v.amounts[status] = "after "+list(p.policy.Refund, "or"), false, -1
+	}
+	return v
+}
+
+// unpriced names the made-up responses that state their tokens, and yet pay the default or nothing.
+func (p *priced) unpriced() value {
+	var all, byDefault, free []response
+	readsTokens := slices.ContainsFunc(p.quotes, func(q quote) bool { return q.usage == statesTokens && q.basis == requestlog.BasisStated })
+	for _, q := range p.quotes {
+		r := response{usage: q.usage, format: q.format, streamed: q.streamed}
+		if !readsTokens || q.usage > statesIfAsked {
+			continue
+		}
+		switch all = addNew(all, r); {
+		case q.basis == requestlog.BasisDefault:
+			byDefault = addNew(byDefault, r)
+		case q.units == 0 && q.basis != requestlog.BasisFixed:
+			free = addNew(free, r)
 		}
 	}
-	if len(amounts) > 1 {
-		return "; token_prices would bill all formats alike"
+	if byDefault == nil && free == nil {
+		return value{text: "none", usual: true}
 	}
-	return ""
+	parts := []string{prefixed("the default is paid by ", responsesText(byDefault, all)), prefixed("NOTHING is paid by ", responsesText(free, all))}
+	return value{text: strings.Trim(strings.Join(parts, "; "), "; ")}
 }
 
-func amountText(q *quote) string {
-	switch {
-	case q.units == 0:
-		return "NOTHING"
-	case q.basis == requestlog.BasisDefault:
-		return "the default of " + number(q.units)
-	case q.basis == requestlog.BasisEvents && q.usage != streamWithout:
-		return number(q.units) + " (only its events)"
+// priceLines returns how a price changes. If old is nil, it returns the lines of a card. now is nil for a basic limit.
+func (c *comparison) priceLines(old, now *priced) (lines []remarked) {
+	if now == nil {
+		return nil
 	}
-	return number(q.units)
-}
-
-// usagesText words the amounts of the responses with these usages. Responses with equal amounts are named together.
-func usagesText(quotes []quote, amounts []string, usages ...usage) string {
-	var parts []string
-	for _, u := range usages {
-		var distinct []string
-		var all []response
-		groups := map[string][]response{}
-		for i, q := range quotes {
-			if q.usage != u {
-				continue
+	tags := []string{""}
+	for _, p := range []*priced{now, old} {
+		if p != nil && p.Tagged {
+			for _, row := range p.Prices.Tagged {
+				tags = addNew(tags, row.Tags...)
 			}
-			all = append(all, q.response)
-			if amount := besideUsual(quotes, amounts, i); amount != "" {
-				distinct, groups[amount] = addNew(distinct, amount), append(groups[amount], q.response)
+		}
+	}
+	changes := map[topic][]line{} // by the index of a tag; the zero line for no change
+	for _, tag := range tags {
+		was, is := old.values(tag), now.values(tag)
+		for _, t := range priceTopics {
+			changes[t] = append(changes[t], priceLine(old, now, t, was[t], is[t]))
+		}
+	}
+	for _, t := range priceTopics {
+		lines = append(lines, byTag(tags, changes[t], now.Prices != nil && price.ByModel(now.Prices))...)
+	}
+	// A response can pay less although no price is lower, as when the gateway no longer asks for its usage.
+	opens := slices.ContainsFunc(lines, func(l remarked) bool { return l.kind == Opens })
+	for was, is := range bothQuotes(old, now) {
+		if (is.units < was.units && !opens) || (is.units > was.units && lines == nil) {
+			l := line{section: sectionPays, policy: now.Policy, topic: topicResponses, was: number(was.units), now: number(is.units)}
+			l.detail = responsesText([]response{is.response}, nil)
+			l.hidden = lines != nil || (was.basis != requestlog.BasisDefault && is.basis != requestlog.BasisDefault && is.units > 0)
+			lines = append(lines, remarked{line: rateLimit(l, direction{opens: is.units < was.units, closes: is.units > was.units})})
+			opens = is.units < was.units
+		}
+	}
+	return lines
+}
+
+// priceLine returns the line of a part of a price, or the zero line if there is none. A value without a text does not apply.
+func priceLine(old, now *priced, t topic, was, is value) line {
+	l := line{section: sectionPays, policy: now.Policy, topic: t, was: was.text, now: is.text}
+	switch {
+	case is.text == "", was.text == is.text, was.text == "" && is.usual, t == topicBalance && old != nil:
+		return line{}
+	case old == nil:
+		return l
+	}
+	if !now.Sold && now.Prices == nil {
+		l.section = sectionLimit
+	}
+	var d direction
+	for name, n := range was.amounts {
+		d = d.or(direction{opens: is.amounts[name] < n, closes: is.amounts[name] > n})
+	}
+	for name, n := range is.amounts {
+		d = d.or(direction{opens: n < was.amounts[name], closes: n > was.amounts[name]})
+	}
+	if t == topicUnpriced {
+		for was, is := range bothQuotes(old, now) {
+			d = d.or(direction{opens: is.units < was.units, closes: is.units > was.units})
+		}
+	}
+	return rateLimit(l, d)
+}
+
+// bothQuotes yields the old and the new price of each made-up response. old may be nil.
+func bothQuotes(old, now *priced) iter.Seq2[quote, quote] {
+	return func(yield func(was, is quote) bool) {
+		if old == nil {
+			return
+		}
+		for i, q := range either(now.quotes != nil, now.quotes, old.quotes) { // both versions price the same responses, or none
+			was, is := quote{response: q.response, units: old.Cost}, quote{response: q.response, units: now.Cost}
+			if old.quotes != nil {
+				was = old.quotes[i]
+			}
+			if !yield(was, either(now.quotes != nil, q, is)) {
+				return
 			}
 		}
-		for _, amount := range distinct {
-			parts = append(parts, amount+" "+responsesText(groups[amount], all, parts == nil))
+	}
+}
+
+// byTag merges the lines of one topic. They are in the order of tags, whose first stands for those that no row lists.
+func byTag(tags []string, lines []line, byModel bool) (merged []remarked) {
+	var distinct []line
+	named := map[line][]string{}
+	for i, l := range lines {
+		if l != lines[0] {
+			distinct, named[l] = addNew(distinct, l), append(named[l], tags[i])
 		}
 	}
-	return strings.Join(parts, "; ")
-}
-
-// besideUsual returns what the i-th amount adds to that of the same response with the usual tokens, or "".
-func besideUsual(quotes []quote, amounts []string, i int) string {
-	q := &quotes[i]
-	usual := slices.IndexFunc(quotes, func(other quote) bool { return other.response == response{q.tag, statesTokens, q.format, q.streamed} })
-	switch {
-	case q.usage == statesTokens || usual < 0 || amounts[usual] != amounts[i] || amounts[i] == "":
-		return amounts[i]
-	case q.usage == statesCached && q.stated():
-		return "no more"
-	}
-	return ""
-}
-
-// responsesText names some of all responses with one usage. first means that no other response was named before.
-func responsesText(some, all []response, first bool) string {
-	const tokens = "for 1,000 input and 1,000 output tokens"
-	switch u := some[0].usage; {
-	case u == statesTokens && first:
-		return tokens + formatsText(some, all)
-	case u == statesTokens:
-		return "for those tokens" + formatsText(some, all)
-	case u == statesCached && first:
-		return tokens + " and 10,000 cached ones" + formatsText(some, all)
-	case u == statesCached:
-		return "with 10,000 cached tokens on top" + formatsText(some, all)
-	case u == statesIfAsked:
-		return "for a chat stream whose client asks for no usage (see include_usage)"
-	case u == streamWithout:
-		return "for a stream of 10 events that states no usage"
-	case u == statesFields:
-		return "for a response with 1,000 in " + strings.ReplaceAll(strings.TrimSuffix(some[0].format, ":"), ":,", ",")
-	}
-	return "for a response that states no cost"
-}
-
-// formatsText names the formats of some responses, unless they are all.
-func formatsText(some, all []response) string {
-	if len(some) == len(all) {
-		return ""
-	}
-	var names []string
-	for _, r := range some {
-		other := r
-		other.streamed = !r.streamed
-		switch {
-		case slices.Contains(some, other):
-			names = addNew(names, r.format)
-		case r.streamed:
-			names = append(names, "streamed "+r.format)
-		default:
-			names = append(names, "unstreamed "+r.format)
+	for _, l := range distinct {
+		if l == (line{}) {
+			continue
 		}
+		remark := ""
+		if slices.ContainsFunc(named[l], func(tag string) bool { return !strings.HasSuffix(tag, "*") }) {
+			remark = "A tag without * must match exactly, without a date after it."
+		}
+		l.detail = either(byModel, "model ", "tag ") + list(named[l], "or")
+		merged = append(merged, remarked{l, remark})
 	}
-	return " in " + list(names, "or")
+	if others := lines[0]; others != (line{}) {
+		if distinct != nil {
+			others.detail = either(byModel, "models", "tags") + " without a row"
+		}
+		merged = append(merged, remarked{line: others})
+	}
+	return merged
 }

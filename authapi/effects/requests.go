@@ -1,6 +1,7 @@
 package effects
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"reflect"
@@ -17,9 +18,56 @@ type area struct {
 	*route.Area
 	index   int                    // in the order of the rows
 	routes  []*route.CompiledRoute // for each version, the one that covers the area, or nil
-	methods []string               // the last stands for all that are not named
+	methods []string               // otherMethod stands for all that are not named
+	used    []string               // those of methods with which somebody gets in under the new version, as far as they are sampled
 	proxied bool                   // see edge.SampleRequest
 	changed bool                   // its route's settings differ between the versions
+	isNew   bool                   // it is the own place of a new route
+	arrival bool                   // a moved route takes it over
+	// origin is nil, unless the area compares a moved route with itself. The old version then decides the requests of origin.
+	origin *route.Area
+}
+
+// fellToOther reports whether a route that was there before takes over the area's requests.
+func (a *area) fellToOther() bool {
+	was, is := a.routes[0], a.routes[1]
+	return was != nil && is != nil && was.Name != is.Name && !a.isNew
+}
+
+// matchRoutes finds what each route has become. A route stays itself if it keeps its name or its place.
+func (c *comparison) matchRoutes() {
+	c.later, c.earlier = map[*route.CompiledRoute]*route.CompiledRoute{}, map[*route.CompiledRoute]*route.CompiledRoute{}
+	if c.before == nil {
+		return
+	}
+	sameName := func(a, b *route.CompiledRoute) bool { return a.Name == b.Name }
+	unchanged := func(a, b *route.CompiledRoute) bool { return sameName(a, b) && a.SamePlace(b) }
+	for _, same := range []func(a, b *route.CompiledRoute) bool{unchanged, sameName, (*route.CompiledRoute).SamePlace} {
+		for _, old := range c.before.set.Routes() {
+			for _, now := range c.after.set.Routes() {
+				if c.later[old] == nil && c.earlier[now] == nil && same(old, now) {
+					c.later[old], c.earlier[now] = now, old
+				}
+			}
+		}
+	}
+}
+
+// addMoves marks the areas of new and moved routes, and adds one for each moved route that compares it with itself.
+func (c *comparison) addMoves(list []*area) []*area {
+	for _, a := range list {
+		now := a.routes[len(a.routes)-1]
+		if c.before == nil || now == nil {
+			continue
+		}
+		old, own := c.earlier[now], c.after.home[now] == a
+		a.isNew, a.arrival = old == nil && own, old != nil && !old.SamePlace(now) && a.routes[0] != old
+		if from := c.before.home[old]; a.arrival && own && from != nil {
+			methods := addNew(slices.Clone(a.methods), from.methods...)
+			list = append(list, &area{Area: a.Area, index: len(list), routes: []*route.CompiledRoute{old, now}, methods: methods, proxied: a.proxied, origin: from.Area})
+		}
+	}
+	return list
 }
 
 // otherMethod stands for the methods that no setting names.
@@ -51,6 +99,7 @@ func (c *comparison) areas(ctx context.Context) (list []*area, complete bool) {
 			r := v.covering(from)
 			a.routes = append(a.routes, r)
 			if r != nil {
+				v.home[r] = cmp.Or(v.home[r], a) // an area comes before those within it
 				written, a.proxied = append(written, &v.Routes[r.Index]), a.proxied || r.Upstreams != nil
 			}
 			a.addMethods(v, r)
@@ -62,7 +111,7 @@ func (c *comparison) areas(ctx context.Context) (list []*area, complete bool) {
 		a.changed = len(written) == 1 || (len(written) == 2 && !reflect.DeepEqual(written[0], written[1]))
 		list = append(list, a)
 	}
-	return list, complete
+	return c.addMoves(list), complete
 }
 
 // covering returns the route of an area, or nil.

@@ -10,9 +10,7 @@ import (
 	"sluice/authapi/edge"
 	"sluice/authapi/gateway"
 	"sluice/authapi/policy"
-	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
-	"sluice/authapi/requestlog"
 )
 
 // This file makes up responses, and lets the gateway's billing price them.
@@ -49,11 +47,7 @@ type quote struct {
 	response
 	units int64
 	basis string
-	// hasSheet means that the price for the response's tag has token_prices.
-	hasSheet bool
 }
-
-func (q *quote) stated() bool { return q.basis == requestlog.BasisStated }
 
 // name names the response in JSON.
 func (r *response) name() string {
@@ -168,7 +162,7 @@ func (c *comparison) responses(s *sampled, stored string) (list []response) {
 func (c *comparison) quote(d *edge.Sampled, s *sampled, l *policy.Spending) (quotes []quote) {
 	for _, r := range c.responses(s, l.Stored) {
 		cost := gateway.Quote(d, l.Stored, r.path(s.area), func(asked bool) (http.Header, string) { return r.write(d.Route, asked) })
-		quotes = append(quotes, quote{r, cost.Units, cost.Basis, price.HasSheet(l.Prices.For(r.tag).Finder)})
+		quotes = append(quotes, quote{r, cost.Units, cost.Basis})
 	}
 	return quotes
 }

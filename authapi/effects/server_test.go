@@ -39,7 +39,8 @@ type server struct {
 	settings *effects.Settings
 	signer   ed25519.PrivateKey // of all issuers
 	respond  atomic.Pointer[func(asked bool) (http.Header, string)]
-	made     int // callers so far
+	token    atomic.Value // the Authorization of the last request, if that has an issuer's token
+	made     int          // callers so far
 	cursor   string
 }
 
@@ -56,7 +57,7 @@ func startServer(t *testing.T, settings *effects.Settings) *server {
 		for name, values := range header {
 			w.Header()[name] = values
 		}
-		w.Header().Set("Got", fmt.Sprintf("%s owner=%t", strings.Split(r.URL.Path, "/")[1], r.Header.Get("X-Auth-Owner") != ""))
+		w.Header().Set("Got", strings.Split(r.URL.Path, "/")[1]+s.identity(r.Header))
 		io.WriteString(w, body)
 	})
 	s.API = apitest.Start(t, func(c *authapi.Config) {
@@ -83,6 +84,11 @@ func startServer(t *testing.T, settings *effects.Settings) *server {
 		t.Fatal(err)
 	}
 	return s
+}
+
+// identity says what the application learns from the headers that it gets.
+func (s *server) identity(h http.Header) string {
+	return fmt.Sprintf(" owner=%t token=%t", h.Get("X-Auth-Owner") != "", h.Get("Authorization") == s.token.Load())
 }
 
 // newCaller stores the records of a caller who has spent nothing and has credits, and returns its credential.
@@ -137,7 +143,7 @@ func (s *server) newCaller(who *credential.Sample) (text, session string) {
 
 func (s *server) newSession(user, session string, org *state.Organization, role string) string {
 	personal := org.ID
-	if !org.Personal {
+	if !org.Personal || role != state.RoleOwner { // an invited member has another organization of their own
 		personal += "own"
 	}
 	s.Cluster.PutUser(state.User{ID: user, Username: user, PersonalOrg: personal, CreatedAt: 1})
@@ -205,6 +211,7 @@ func (s *server) send(c *effects.Cell, check bool, body string) outcome {
 	if c.Kind != "visitor" && c.Kind != "other_token" {
 		text, session = s.newCaller(c.Credential)
 	}
+	s.token.Store(map[bool]string{true: "Bearer " + text, false: "none"}[c.Kind == "issuer_token"])
 	switch kind, name, _ := strings.Cut(c.SentIn, ":"); kind {
 	case "x-api-key":
 		headers = append(headers, "X-API-Key", text)
@@ -247,7 +254,7 @@ func (s *server) send(c *effects.Cell, check bool, body string) outcome {
 		}
 	}
 	if check {
-		out.Got = fmt.Sprintf("check owner=%t", a.Header.Get("X-Auth-Owner") != "")
+		out.Got = "check" + s.identity(a.Header)
 	}
 	return out
 }

@@ -2,6 +2,7 @@ package effects
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -12,12 +13,30 @@ import (
 	"sluice/limiter"
 )
 
-// This file words limits and refusals.
+// This file has the words for headings, limits and refusals.
+
+// rankWords begin the headings. Capitals mark what is most often a mistake.
+var rankWords = [...]string{
+	rankChanges: "changes", rankNewRoute: "new route", rankNewPlan: "a new plan's limits", rankTighter: "tighter", rankSpares: "leaves out",
+	rankLooserInPart: "looser in part", rankLooser: "looser", rankCostsMore: "costs more", rankRefuses: "REFUSES some",
+	rankRefusesAll:    "REFUSES all",
+	rankCheaperInPart: "COSTS LESS in part", rankCheaper: "COSTS LESS", rankFree: "FREE for some", rankSwaps: "LETS SOME IN, and refuses others",
+	rankLetsIn: "LETS IN", rankLetsAnybodyIn: "LETS ANYBODY IN",
+}
+
+var sectionNames = [...]string{sectionWho: "who", sectionLimit: "limit", sectionPays: "pays", sectionApp: "app"}
+
+func either[T any](condition bool, yes, no T) T {
+	if condition {
+		return yes
+	}
+	return no
+}
 
 // number returns n with commas between its thousands.
 func number(n int64) string {
 	text := strconv.FormatInt(n, 10)
-	for i := len(text) - 3; i > 0; i -= 3 {
+	for i := len(text) - 3; i > 0 && text[i-1] != '-'; i -= 3 {
 		text = text[:i] + "," + text[i:]
 	}
 	return text
@@ -58,14 +77,14 @@ func windowOf(r limiter.Rule) string {
 
 var windowWords = map[string]string{"1s": "a second", "1m": "a minute", "1h": "an hour", "day": "a day", "week": "a week", "month": "a month", "year": "a year"}
 
-// ruleText returns a text such as "100 a minute".
-func ruleText(r limiter.Rule) string {
+// ruleText returns a text such as "100 requests a minute".
+func ruleText(r limiter.Rule, unit string) string {
 	window := windowOf(r)
 	switch {
 	case r.Algorithm == limiter.Balance:
 		return "a balance"
 	case r.Algorithm == limiter.Slots:
-		return number(r.Limit) + " at once"
+		window = "at once"
 	case windowWords[window] == "":
 		window = "in " + window
 	default:
@@ -74,179 +93,140 @@ func ruleText(r limiter.Rule) string {
 	if r.Algorithm == limiter.TokenBucket {
 		window += " (in bursts of " + number(r.Burst) + ")"
 	}
-	return number(r.Limit) + " " + window
+	return number(r.Limit) + " " + unit + either(r.Limit == 1, " ", "s ") + window
 }
 
-// algorithmText says what ruleText leaves out.
-func algorithmText(r limiter.Rule) string {
-	if period, ok := r.Calendar(); ok {
-		return " by the calendar of " + period.String()
+// algorithmText says what limitText leaves out.
+func algorithmText(s *policy.Spending) string {
+	if period, ok := s.Rule.Calendar(); ok {
+		return ", by the calendar of " + period.String()
 	}
-	return map[limiter.Algorithm]string{limiter.FixedWindow: " in fixed windows", limiter.SlidingWindow: " in a sliding window"}[r.Algorithm]
+	return map[limiter.Algorithm]string{limiter.FixedWindow: ", in fixed windows", limiter.SlidingWindow: ", in a sliding window"}[s.Rule.Algorithm]
 }
 
-// eachCaller ends the text of a basic limit. Keys and users have the same, so that they can share a row.
-const eachCaller = " for each key or user"
+const noLimit = "none"
 
-const sharedByRoutes = " (shared by all routes without an anonymous_limit)"
+func notCounted(s *policy.Spending) string {
+	return either(s.Rule.Algorithm == limiter.Balance, "NOTHING", "not counted")
+}
 
-// limitText returns a text such as "100 a minute for each key".
+// limitText returns a text such as "100 requests a minute for each key". A seller may have meant money, so it has the unit.
 func limitText(s *policy.Spending) string {
-	text := ruleText(s.Rule)
-	if !s.Basic && s.Prices == nil && s.Cost == 1 && s.Rule.Algorithm != limiter.Balance { // a seller may have meant money
-		amount, window, _ := strings.Cut(text, " ")
-		text = amount + map[bool]string{true: " request ", false: " requests "}[s.Rule.Limit == 1] + window
+	countsRequests := !s.ReadsResponse && s.Cost == 1
+	return ruleText(s.Rule, either(countsRequests, "request", "unit")) + " " + counterText(s)
+}
+
+// planLimitsText is limitText for all plans at once.
+func (v *version) planLimitsText(s *policy.Spending) string {
+	p, general := v.configured(s.Stored), *s
+	var plans []string
+	for _, plan := range slices.Sorted(maps.Keys(p.PlanLimits)) {
+		general.Rule, plans = p.Rule, append(plans, plan+" "+number(p.PlanLimits[plan]))
 	}
-	switch {
-	case s.Stored == "anonymous" && !s.OfRoute:
-		return text + " for each address" + sharedByRoutes
-	case s.Basic && s.By[0] != policy.ByAddress:
-		return text + eachCaller
-	case slices.Equal(s.By, []policy.Dimension{policy.ByRoute}):
-		return text + " for ALL callers together"
-	case slices.Equal(s.By, []policy.Dimension{policy.ByOrganization}):
-		return text + " for each organization (all of a seller's customers SHARE one counter)"
-	}
+	return limitText(&general) + prefixed("; by plan: ", strings.Join(plans, ", "))
+}
+
+// counterText says who has one counter. Keys and users have the same words for a basic limit, so that they can share a line.
+func counterText(s *policy.Spending) string {
 	var names []string
 	for _, d := range s.By {
 		names = append(names, string(d))
 	}
-	if len(names) > 1 {
-		return text + " for each combination of " + list(names, "and")
-	}
-	return text + " for each " + names[0]
-}
-
-// basicText says which basic limit an admitted caller has.
-func basicText(c *cell) string {
-	if len(c.limits) == 0 {
-		return "{are} not limited"
-	}
-	return "get{s} " + limitText(&c.limits[0])
-}
-
-// termsText returns the limits and prices of a caller that is admitted. It leaves out the basic limit of a credential, unless that
-// does not apply.
-func (c *comparison) termsText(p *pair) string {
-	is := p.after
-	var parts []string
-	if !slices.ContainsFunc(is.limits, func(s policy.Spending) bool { return s.Basic }) {
-		parts = append(parts, map[bool]string{true: "skip{s} the limit for visitors", false: "skip{s} the basic limit"}[is.anonymous])
-	}
-	for i := range is.limits {
-		switch s := &is.limits[i]; {
-		case !s.Basic || s.By[0] == policy.ByAddress:
-			parts = append(parts, c.spendingText(is, s, c.isNew(s.Stored)))
-		case s.Cost > 1:
-			parts = append(parts, "spend{s} "+number(s.Cost)+" of the basic limit for a request")
-		}
-	}
-	if c.after.sells && !is.pays() {
-		parts = append(parts, "spend{s} no quota or balance")
-	}
-	return prefixed(", and ", strings.Join(parts, ", and "))
-}
-
-// spendingText says what a policy does to a request. Unless inFull is set, it leaves out a limit that differs by plan.
-func (c *comparison) spendingText(in *cell, s *policy.Spending, inFull bool) string {
-	var cost string
 	switch {
-	case s.ReadsResponse:
-		cost = quotesText(nil, in.quotes[s.Stored])
-	case s.Cost > 1 || s.Rule.Algorithm == limiter.Balance:
-		cost = number(s.Cost)
-	}
-	switch {
-	case s.Rule.Algorithm == limiter.Balance && s.ReadsResponse:
-		return fmt.Sprintf("pay{s} from %q: %s", s.Policy, cost)
-	case s.Rule.Algorithm == limiter.Balance:
-		return fmt.Sprintf("pay{s} %s from %q", cost, s.Policy)
-	}
-	cost = prefixed(", where a request counts ", cost)
-	switch {
+	case s.Stored == "anonymous" && !s.OfRoute:
+		return "for each address (shared by routes without an anonymous_limit)"
 	case s.Basic && s.By[0] != policy.ByAddress:
-		return "spend{s} the basic limit" + cost
-	case s.Basic:
-		return "get{s} " + limitText(s) + cost
-	case !inFull && c.after.variesByPlan(s.Stored):
-		return fmt.Sprintf("spend{s} %q%s", s.Policy, cost)
+		return "for each key or user"
+	case slices.Equal(s.By, []policy.Dimension{policy.ByRoute}):
+		return "for ALL callers together"
+	case len(names) > 1:
+		return "for each combination of " + list(names, "and")
 	}
-	return fmt.Sprintf("get{s} %s under %q%s%s", limitText(s), s.Policy, cost, hiddenText(in, s))
+	return "for each " + names[0]
 }
 
-// hiddenText says so if the caller's basic limit admits less than s, both at once and over time. Authors often expect s to raise it.
-func hiddenText(in *cell, s *policy.Spending) string {
-	basic := &in.limits[0]
-	comparable := basic.Basic && !s.Basic && windowOf(s.Rule) != "" && !s.ReadsResponse && s.Cost == basic.Cost
-	if !comparable || !slices.Contains(s.By, basic.By[0]) || capacity(basic.Rule) > capacity(s.Rule) {
-		return ""
-	}
-	windows := (s.Rule.Length() + basic.Rule.Length() - 1) / basic.Rule.Length() // of basic in one of s, rounded up
-	hidden := float64(basic.Rule.Limit)*float64(windows)+float64(basic.Rule.Burst) < float64(s.Rule.Limit)
-	if s.Rule.Algorithm == limiter.TokenBucket { // its window only states a rate
-		hidden = float64(s.Rule.Limit)*float64(basic.Rule.Length()) > float64(basic.Rule.Limit)*float64(s.Rule.Length())
-	}
+// limitAdvice returns what the authors of such a limit often overlook, or "".
+func limitAdvice(s *policy.Spending) string {
 	switch {
-	case !hidden:
-		return ""
-	case basic.By[0] == policy.ByAddress:
-		return ", but NEVER reach{es} that: " + ruleText(basic.Rule) + " refuses first (raise the route's anonymous_limit)"
-	}
-	return ", but NEVER reach{es} that: the basic limit of " + ruleText(basic.Rule) + " refuses first (raise it, or write basic_limit = false in the route)"
-}
-
-// uncountedText says that new limits skip a caller.
-func (c *comparison) uncountedText(is *cell, added []policy.Spending) string {
-	var names []string
-	for _, l := range added {
-		names = append(names, strconv.Quote(l.Policy))
-	}
-	text := "{are} NOT counted by " + list(names, "or")
-	switch {
-	case len(is.limits) != 1 || !is.limits[0].Basic:
-		return text
-	case is.limits[0].By[0] == policy.ByAddress:
-		return text + ", and get{s} " + ruleText(is.limits[0].Rule) + " for each address (see the route's anonymous_limit)"
-	case len(c.plans) > 1:
-		return text + ", and get{s} the basic limit"
-	}
-	return text + ", and get{s} " + ruleText(is.limits[0].Rule)
-}
-
-// reasonText returns the reason for a refusal after a comma, or "" if the callers' name shows it.
-func reasonText(c *cell) string {
-	switch p := c.refusal; {
-	case p.Code == "insufficient_balance":
-		return fmt.Sprintf(", because they cannot have a balance of %q (a rule with cost = 0 is free)", p.Policy)
-	case p.Status == http.StatusTooManyRequests:
-		return ", because a limit allows less than one request"
-	case p.Code == "insufficient_scope" && strings.Contains(string(p.Setting()), "scopes.self_service"):
-		return ", because scopes.self_service lacks the scope"
-	case c.route == nil && (p.Status == http.StatusNotFound || p.Code == "no_route"):
-		return ", because no route has the path"
-	case p.Status == http.StatusMethodNotAllowed, p.Code == "no_route":
-		return ", because the route has no rule for the method"
+	case s.Basic && s.By[0] == policy.ByKey && s.Rule.IsQuota(true):
+		return "A customer with two keys gets twice as much. A policy by owner would count them together."
+	case slices.Equal(s.By, []policy.Dimension{policy.ByOrganization}):
+		return "A seller is one organization, so all its customers SHARE one counter. To give each their own, count by owner."
 	}
 	return ""
+}
+
+// visitorLimitText returns the limit of the visitors among admitted callers, as it follows "anybody". Exempt networks have none.
+func visitorLimitText(pairs []*pair) string {
+	for _, p := range pairs {
+		if limits := p.after.limits; p.caller.kind == visitor && len(limits) > 0 && limits[0].Basic {
+			return ", with " + limitText(&limits[0])
+		}
+	}
+	return ", without a basic limit"
+}
+
+// sparedText says that a new policy does not count a caller. For visitors, its author may have meant their own limit.
+func sparedText(in *cell) string {
+	if in.anonymous && len(in.limits) > 0 && in.limits[0].Basic {
+		return "NOT counted; they get " + ruleText(in.limits[0].Rule, "request") + " for each address (see anonymous_limit)"
+	}
+	return "NOT counted"
+}
+
+// refusalText says why nobody gets in, as it follows "nobody". It is "" if the callers' refusals differ.
+func refusalText(visitors *cell) string {
+	switch p := visitors.refusal; {
+	case visitors.route == nil:
+		return fmt.Sprintf(" (%d), because no route has the path", p.Status)
+	case p.Status == http.StatusMethodNotAllowed, p.Code == "no_route":
+		return fmt.Sprintf(" (%d), because the route has no rule for the method", p.Status)
+	}
+	return ""
+}
+
+// responsesText names some of all made-up responses. One that states its tokens stands for its variants.
+func responsesText(some, all []response) string {
+	var names []string
+	for _, r := range some {
+		plain, other := r, r
+		plain.usage, other.streamed = statesTokens, !r.streamed
+		name := either(slices.Contains(some, other), "", either(r.streamed, "streamed ", "unstreamed ")) + r.format
+		if r == plain || !slices.Contains(some, plain) {
+			names = addNew(names, name+usageWords[r.usage])
+		}
+	}
+	return either(len(some) == len(all) && some != nil, "all formats", list(names, "and"))
+}
+
+// usageWords follow the format of a response.
+var usageWords = [...]string{
+	statesCached: " with 1,000 new and 10,000 cached tokens", statesIfAsked: " whose client asks for no usage (see include_usage)",
+	streamWithout: "responses of 10 events without usage", statesFields: " with 1,000 in each", statesNothing: "responses that state no cost",
+}
+
+// methodsText returns "" for all methods.
+func methodsText(r Request) string {
+	if !slices.Contains(r.Methods, "*") {
+		return list(r.Methods, "and")
+	}
+	return prefixed("methods other than ", list(r.ExceptMethods, "and"))
+}
+
+func (a *area) name() string { return a.Host + a.Path + either(a.Exact, " (exact)", "") }
+
+func (v *version) placeOf(r *route.CompiledRoute) string {
+	written := &v.Routes[r.Index]
+	return written.Host + written.PathPrefix + either(written.Exact, " (exact)", "")
 }
 
 func upstreamText(r *route.CompiledRoute) string {
 	switch urls := list(upstreamsOf(r), "or"); {
 	case urls == "":
-		return "no upstream"
+		return "no upstream: a proxy asks"
 	case r.Settings.StripPrefix:
 		return urls + " without the route's prefix"
 	default:
 		return urls
 	}
-}
-
-func ownerText(owner string) string {
-	switch owner {
-	case "":
-		return "no owner"
-	case ownerIsOrganization:
-		return "the organization as the owner"
-	}
-	return owner
 }

@@ -59,6 +59,7 @@ type Spending struct {
 	Basic, OfRoute bool
 	Sold           bool // it is a balance, or a quota for each customer
 	ReadsResponse  bool // the response decides the cost
+	Tagged         bool // the response's tag chooses among the Prices
 	Unpayable      bool // it is a balance that the caller cannot have, so a real limiter refuses the request
 }
 
@@ -74,6 +75,7 @@ func AppendSpending(list []Spending, d *Decision) []Spending {
 			Policy: p.Name, Stored: p.Stored, Rule: p.Rule, By: p.by, Cost: d.charges[i].Cost, Basic: p.by == nil,
 			Prices: d.pricesOf(p), ReadsResponse: d.readsAnswer(p), Unpayable: d.payer.lacksBalance(p),
 		}
+		s.Tagged = s.Prices != nil && d.awaitsTag(s.Prices)
 		switch {
 		case !s.Basic:
 			s.Sold = p.sells()

@@ -194,7 +194,6 @@ func TestSettings_SayWhoLosesWhat(t *testing.T) {
 		nodetest.Exchange(t, "POST", s.url("/settings/check"), "", node.SettingsCheck{Text: &text}, &plan, 200)
 		return &plan
 	}
-	const free = "and spend 7 of the basic limit for a request, and spend no quota or balance"
 	for _, test := range []struct{ replace, want []string }{
 		{[]string{"limit = 20,", "limit = 25,"}, nil},
 		{[]string{"pro", "top"}, []string{
@@ -214,11 +213,11 @@ func TestSettings_SayWhoLosesWhat(t *testing.T) {
 		wantNotes(t, warnings(check(test.replace)), test.want...)
 	}
 	for want, replace := range map[string][]string{
-		"GET /chat: customers' test keys now pay NOTHING":                                       {`"balance"`, `"balance", environments = ["live"]`},
-		"GET /chat: customers' keys now pay NOTHING":                                            {`"balance"`, `"balance", methods = ["POST"]`},
-		`GET /data: customers' keys with the new plan "trial" pay NOTHING`:                      {"plans.basic =", "plans.trial.limit = 50\nplans.basic ="},
-		"GET /data: tokens of https://a.example/ now get in (was: 401), " + free:                issuer(""),
-		"GET /data: tokens of https://a.example/ without a plan now get in (was: 401), " + free: issuer(`, claims.owner = "org", seller = "` + s.org + `"`),
+		"pays, credits, for customers' keys in the test environment: now NOTHING":       {`"balance"`, `"balance", environments = ["live"]`},
+		"COSTS LESS: GET at chat (/chat) | pays, credits: now NOTHING":                  {`"balance"`, `"balance", methods = ["POST"]`},
+		"data (/data) | pays, for customers' keys with the plan trial: NOTHING":         {"plans.basic =", "plans.trial.limit = 50\nplans.basic ="},
+		"data (/data) | pays, for tokens of https://a.example/: NOTHING":                issuer(""),
+		"data (/data) | pays, for tokens of https://a.example/ without a plan: NOTHING": issuer(`, claims.owner = "org", seller = "` + s.org + `"`),
 	} {
 		if notes := strings.Join(check(replace).Notes, "\n"); !strings.Contains(notes, want) {
 			t.Errorf("got the notes\n%s\nwant %s", notes, want)

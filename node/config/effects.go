@@ -47,7 +47,11 @@ func Effects(ctx context.Context, before, after *Config) ([]effects.Effect, erro
 	if err != nil {
 		return []effects.Effect{}, err
 	}
-	return effects.Compare(ctx, last, next)
+	rows, err := effects.Compare(ctx, last, next)
+	if fields := unseenFields(before, after, rows); fields != nil {
+		rows = withUnseen(rows, fields)
+	}
+	return rows, err
 }
 
 // WithoutSecrets is [Config.WithSettings] on a machine that lacks the node's secrets and certificates. own may be the result of

@@ -134,7 +134,8 @@ redirect_uris = ["https://app.example.com/in"]
 	}
 
 	second := file("second.toml", strings.Replace(first, "limit = 7", "limit = 8", 1))
-	const effect = "opens   GET /invoices: visitors now get 8 a minute for each address (shared by all routes without an anonymous_limit) (was: 7 a minute for each address)\n"
+	const shared = " requests a minute for each address (shared by routes without an anonymous_limit)\n"
+	const effect = "\nlooser: GET at invoices (/invoices)\n  limit   basic limit, for visitors\n            was  7" + shared + "            now  8" + shared
 	if out := c.Operate(t, 3, "policy", "apply", "--yes", second); out != "against version 1:\n~ limits.anonymous.limit = 7 → 8\n"+effect+"version 2 is in force\n" {
 		t.Errorf("apply:\n%s", out)
 	}

@@ -35,16 +35,16 @@ func TestPreview_OfAnOrdinaryAdditionIsShort(t *testing.T) {
 			n := initNode(t, flags...)
 			shown := n.must("settings", "show")
 			for added, last := range map[string]string{
-				exportRoute + "timeout = '20s'":                                       `changes /export, all methods: the route is now "export"`,
-				exportRoute + "rules = [{ methods = ['*'], scopes = ['data:read'] }]": "still   /export, all methods: ",
-				exportRoute + "rules = [{ methods = ['GET'], anonymous = true }]":     "still   GET /export: ",
-				"\n" + samplePolicy + "by = ['key']":                                  `still   all routes: signed-in users are NOT counted by "p"`,
+				exportRoute + "timeout = '20s'":                                       "new route: export (/export), which was part of app",
+				exportRoute + "rules = [{ methods = ['*'], scopes = ['data:read'] }]": "REFUSES some: export (/export)",
+				exportRoute + "rules = [{ methods = ['GET'], anonymous = true }]":     "LETS ANYBODY IN: GET at export (/export)",
+				"\n" + samplePolicy + "by = ['key']":                                  "leaves out: ",
 			} {
 				output := n.must("settings", "diff", n.write("settings.toml", shown+added))
 				lines := strings.Split(strings.TrimSpace(output), "\n")
 				t.Logf("%d lines:\n%s", len(lines), output)
-				if len(lines) > 15 || !slices.ContainsFunc(lines[len(lines)-2:], func(line string) bool { return strings.HasPrefix(line, last) }) {
-					t.Errorf("want at most 15 lines, which end with %q", last)
+				if len(lines) > 15 || !strings.HasPrefix(output[strings.LastIndex(output, "\n\n")+2:], last) {
+					t.Errorf("want at most 15 lines, whose last block begins with %q", last)
 				}
 			}
 			changes := n.plan(shown + exportRoute).Changes
@@ -132,7 +132,7 @@ func TestSettingsEffects_IsTheSameWithAndWithoutANode(t *testing.T) {
 	guarded := sampleRoute + "[[routes]]\nname = 'admin'\npath = '/app/admin'\nparent = 'app'\nrules = [{ methods = ['*'], scopes = ['admin:write'] }]\n"
 	file := n.write("guarded.toml", guarded)
 	proposed := n.must("settings", "effects", file)
-	wantText(t, "the table", proposed, "admits  /app, all methods: everybody with a credential gets in\n", `with the scope "admin:write" get in`)
+	wantText(t, "the table", proposed, "\napp  /app\n  who     any credential\n", "a credential with the scope admin:write")
 	n.apply(guarded)
 	if diff := cmp.Diff(proposed, n.must("settings", "effects")); diff != "" {
 		t.Errorf("(-proposed +in force):\n%s", diff)
@@ -142,7 +142,7 @@ func TestSettingsEffects_IsTheSameWithAndWithoutANode(t *testing.T) {
 	repository := n.write("repository.toml", "edition = 2027\ndata_dir = '/missing'\nsecrets = { key_file = 'missing', cluster_file = 'missing' }\n")
 	withFile := n.write("tls.toml", strings.Replace(guarded, "upstream = 'http:", "upstream_ca_file = 'missing'\nupstream = 'https:", 1))
 	stdout, stderr, code := clitest.Run(t, nil, "settings", "effects", withFile, "--config", repository)
-	if diff := cmp.Diff(proposed, stdout); diff != "" || code != cli.ExitDone {
+	if diff := cmp.Diff(strings.ReplaceAll(proposed, "http:", "https:"), stdout); diff != "" || code != cli.ExitDone {
 		t.Errorf("code %d, %s (-node +offline):\n%s", code, stderr, diff)
 	}
 	_, stderr, code = clitest.Run(t, nil, "settings", "effects", n.write("bad.toml", "limits.user.limit = 'x'"), "--config", repository)
@@ -168,13 +168,26 @@ func TestConfigCheck_ShowsEffects(t *testing.T) {
 	t.Parallel()
 	n := newFileNode(t, sampleRoute)
 	output, _ := n.check()
-	wantText(t, "without a node", output, "admits  /app, all methods: everybody with a credential (which includes anybody who registers) gets in")
-	if output, _ := n.start().check(); strings.Contains(output, "/app, all methods") {
+	wantText(t, "without a node", output, "app  /app\n  who     any credential\n          ordinary accounts: ANYBODY WHO REGISTERS gets in")
+	if output, _ := n.start().check(); strings.Contains(output, "  who  ") {
 		t.Errorf("the running file has effects:\n%s", output)
 	}
 	output, _ = n.check("SLUICE_EDITION=2027")
-	wantText(t, "the edition's preview", output, "as the owner (was: no owner)")
+	wantText(t, "the edition's preview", output, "was  none\n            now  the organization")
 	n.write("node.toml", strings.Replace(sampleRoute, "['*']", "['*'], anonymous = true", 1))
 	output, _ = n.check()
-	wantText(t, "an edit", output, "opens   /app, all methods: visitors now get in (was: 401)")
+	wantText(t, "an edit", output, "LETS ANYBODY IN: app (/app)\n  who     was  any credential\n          now  anybody")
+}
+
+func TestSettingsFile_LogsAllEffects(t *testing.T) {
+	t.Parallel()
+	n := newFileNode(t, "settings_file = 'delivered.toml'\n")
+	n.write("delivered.toml", sampleRoute+samplePolicy+"by = ['key']")
+	n.start()
+	nodetest.WaitFor(t, "a row that neither opens nor refuses", func() error {
+		if log := n.cluster.Log(); !strings.Contains(log, "for signed-in users: NOT counted") {
+			return errors.New("the log is " + log)
+		}
+		return nil
+	})
 }

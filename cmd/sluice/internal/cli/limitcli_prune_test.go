@@ -57,7 +57,7 @@ func TestSettingsApply_UnderTheEditionRemovesOnlyWithConsent(t *testing.T) {
 	for name, typed := range map[string]string{"a script": "", "a terminal": "y\n"} {
 		stdout, stderr, code := n.run(typed, "settings", "apply", small, "--yes")
 		wantText(t, name+" with --yes", stderr, "small.toml would remove "+removal, "sluice settings show > settings.toml", "--prune")
-		if code == cli.ExitDone || !strings.Contains(stdout, "! This removes "+removal+".\nopens ") {
+		if code == cli.ExitDone || !strings.Contains(stdout, "! This removes "+removal+".\n\n") {
 			t.Errorf("%s with --yes: code %d, and the preview\n%s", name, code, stdout)
 		}
 	}
@@ -86,7 +86,7 @@ func TestSettingsApply_WithoutTheEditionNamesWhatItRemoves(t *testing.T) {
 	t.Parallel()
 	n := initNode(t)
 	n.apply(siteRoutes)
-	wantText(t, "the apply", n.apply(oneLimit), "! This removes the live section routes; the route admin.\nopens ", "version 2 is in force")
+	wantText(t, "the apply", n.apply(oneLimit), "! This removes the live section routes; the route admin.\n\n", "version 2 is in force")
 }
 
 func TestSettingsFile_UnderTheEditionNeedsNoConsent(t *testing.T) {

@@ -27,7 +27,7 @@ type effectsTable struct {
 	Partial bool             `json:"effects_partial"`
 }
 
-// Run prints the whole table, one row a line. It fails after that if rows are missing.
+// Run prints the card of each route. It fails after that if rows are missing.
 func (c *settingsEffectsCommand) Run(ctx context.Context, env shell.Env) error {
 	check := adminapi.SettingsCheck{All: true}
 	if c.File != "" {
@@ -46,9 +46,7 @@ func (c *settingsEffectsCommand) Run(ctx context.Context, env shell.Env) error {
 		return err
 	}
 	err = c.Print(env, effectsTable{rows, incomplete != nil}, func(w io.Writer) error {
-		for i := range rows {
-			fmt.Fprintln(w, preview.Line(&rows[i]))
-		}
+		preview.WriteTable(w, env, rows)
 		return nil
 	})
 	if incomplete != nil {
