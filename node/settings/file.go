@@ -104,7 +104,7 @@ func sameFile(path, text string) error {
 	return nil
 }
 
-// apply stores the version, and logs the notes that an operator would have seen in the preview.
+// apply stores the version, and logs the notes and effects that an operator would have seen in the preview.
 func (f *fileFollower) apply(ctx context.Context, text string, expected uint64, digest string) error {
 	const source = "settings_file"
 	if err := f.settings.RefuseEmpty(source, text); err != nil {
@@ -116,5 +116,8 @@ func (f *fileFollower) apply(ctx context.Context, text string, expected uint64, 
 		return err
 	}
 	f.log.Info("settings_file applied", "component", "settings", "settings_version", applied.Version, "notes", applied.Notes)
+	for _, row := range applied.Effects {
+		f.log.Info("effect of settings_file", "component", "settings", "settings_version", applied.Version, "kind", row.Kind, "text", row.Text)
+	}
 	return nil
 }
