@@ -331,7 +331,7 @@ const steps = {
     await operator.see('No value changes');
     await operator.inspect('settings-in-force');
     await operator.send('Show all effects');
-    await operator.row('Effects', 'admits', 'visitors get 1,000 a minute').waitFor();
+    await operator.see('for visitors: 1,000 requests a minute');
     await operator.inspect('settings-effects');
     await edit(-20);
     await operator.send('Check');
@@ -339,7 +339,8 @@ const steps = {
     await edit(20);
     await operator.send('Check');
     await operator.row('Changes', 'limits.anonymous.limit', '1000', '20').waitFor();
-    await operator.row('Effects', 'closes', 'visitors now get 20 a minute').waitFor();
+    await operator.see(/^tighter: /);
+    await operator.see(/^20 requests a minute/);
     await operator.inspect('settings');
     await operator.change('Apply');
     await inForce('20');

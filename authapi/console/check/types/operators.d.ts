@@ -123,13 +123,15 @@ type User = Schemas['User'] & {
 type OneTimePassword = { username: string; password: string; expires_at?: string; links?: string[]; stays?: Schemas['StandingAccess'] };
 type SettingsVersion = { version: number; applied_at: string | null; bytes: number; restores: number | null; address: string };
 type Settings = SettingsVersion & { text: string; in_force?: string; problem?: string };
+type EffectLine = { order: number; section?: string; subject?: string; was?: string; now?: string; remark?: string };
+type Effect = { kind: string; text: string; heading?: string; line?: EffectLine };
 type SettingsPlan = {
   version: number;
   same: boolean;
   changes: { key: string; from: string | null; to: string | null; default?: boolean }[];
   notes: string[];
   standing?: string[];
-  effects?: { kind: string; text: string }[];
+  effects?: Effect[];
   effects_partial?: boolean;
   removed?: string[];
   needs_prune?: boolean;

@@ -12,15 +12,35 @@ import { mayOperate } from '../viewer.js';
 const draft = shared(/** @type {{text: string, from: number} | null} */ (null));
 addEventListener('beforeunload', (event) => draft.get() && event.preventDefault());
 
-/** @type {Record<string, Tone | undefined>} */
-const tones = { opens: 'bad', closes: 'warn' };
+/** A line of a card. @param {EffectLine} line @param {boolean} first of its section */
+const lineOf = ({ section, subject, was, now, remark }, first) => now && html`
+  <div class="section">${first && section}</div>
+  <div>
+    ${was ? [subject, html`<div class="values"><span>was</span><span>${was}</span><span>now</span><span>${now}</span></div>`] : [subject && `${subject}: `, now]}
+    ${remark && html`<p>${remark}</p>`}
+  </div>`;
 
-/** @param {SettingsPlan} plan @param {string} ifNone */
-function effectsOf({ effects, effects_partial: partial }, ifNone) {
+/** The rows with one heading. @param {Effect[]} rows */
+function block(rows) {
+  const has = (/** @type {string} */ kind) => rows.some((e) => e.kind === kind);
+  const lines = rows.map(({ line }, i) => line && lineOf(line, line.section !== rows[i - 1]?.line?.section));
+  const tone = has('closes') ? 'warn' : undefined;
+  return note(html`<strong>${rows[0].heading}</strong><div class="effect">${lines}</div>`, has('opens') ? 'bad' : tone);
+}
+
+/** The same cards as the command prints, with the worst at the end. @param {SettingsPlan} plan */
+function effectsOf({ effects, effects_partial: partial }) {
   if (!effects) return note('The effects are not known, because this node runs an earlier release.', 'warn');
+  /** @type {Effect[][]} */
+  const blocks = [];
+  for (const row of effects.filter((e) => e.line).sort((a, b) => (a.line?.order ?? 0) - (b.line?.order ?? 0))) {
+    if (row.heading !== blocks.at(-1)?.[0].heading) blocks.push([]);
+    blocks.at(-1)?.push(row);
+  }
   return [
-    effects.length > 0 && table('Effects', effects, [['Effect', 1, (e) => tag(e.kind, tones[e.kind])], ['Who passes, which limits count them, and what they pay', 5, (e) => e.text, 'wide']]),
-    partial ? note(prose('Not all effects could be computed in time. `sluice settings effects FILE --config NODE.toml` has no time limit.'), 'bad') : !effects.length && note(ifNone),
+    partial && note(prose('Not all effects could be computed in time. `sluice settings effects FILE --config NODE.toml` has no time limit.'), 'bad'),
+    effects.filter((e) => !e.heading).reverse().map((e) => note(`${e.kind}: ${e.text}`)), // from a node of 0.13.0, behind the same address
+    blocks.map(block),
   ];
 }
 
@@ -38,7 +58,7 @@ function difference(plan) {
     standing.length > 0 && html`<details><summary>Earlier warnings that still hold: ${standing.length}</summary>
       <div class="stack">${standing.map((text) => note(prose(sentence(text))))}</div></details>`,
     notes.map((text) => note(prose(sentence(text)), 'warn')),
-    changes.length > 0 && effectsOf(plan, 'No effects: at your routes, the same callers get in, with the same limits and prices.'),
+    changes.length > 0 && effectsOf(plan),
   ];
 }
 
@@ -102,7 +122,7 @@ export const settings = component(() => {
       ])}</div>
       <div class="stack">
         ${card(whole ? 'All effects' : 'Changes', html`<div class="stack" aria-live="polite">
-          ${failure(error) || (whole && effectsOf(plan, 'Nobody gets in.')) || (plan ? difference(plan) : empty('Not checked yet', 'Edit the text, and choose “Check” to see what would change.'))}
+          ${failure(error) || (whole && effectsOf(plan)) || (plan ? difference(plan) : empty('Not checked yet', 'Edit the text, and choose “Check” to see what would change.'))}
         </div>`)}
         ${card('History', table('Versions', [...versions.filter((v) => v.version), { version: 0, applied_at: null, bytes: 0, restores: null, address: '' }], [
           ['Version', 2, (v) => [v.version, v.restores !== null && small(`restores ${v.restores}`)]],
