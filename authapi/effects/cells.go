@@ -133,10 +133,13 @@ func (c *cell) counterpart(s *policy.Spending) *policy.Spending {
 	return &c.limits[i]
 }
 
-// routeCost returns what the request counts under the limits that have no prices, or 0 if there are none.
+// countsRouteCost reports whether a limit is neither priced nor sold.
+func countsRouteCost(s *policy.Spending) bool { return s.Prices == nil && !s.Sold }
+
+// routeCost returns what the request counts under such limits, or 0 if there are none.
 func (c *cell) routeCost() int64 {
 	for _, s := range c.limits {
-		if s.Prices == nil && !s.Sold && s.Rule.Algorithm != limiter.Slots {
+		if countsRouteCost(&s) && s.Rule.Algorithm != limiter.Slots {
 			return s.Cost
 		}
 	}

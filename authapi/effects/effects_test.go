@@ -298,6 +298,10 @@ func TestCompare_PathsThatChangeTheirRoute(t *testing.T) {
 		"renamed":       {before: app + reports, after: app + strings.Replace(reports, "'r'", "'s'", 1), want: []string{"r: now named s"}, absent: "opens"},
 		"widened":       {before: app + child("/reports/old", scoped("events:read")), after: app + reports, absent: "opens"},
 		"no route left": {before: app, after: strings.Replace(app, "'/'", "'/app'", 1), want: []string{"closes REFUSES all: /, which now falls to no route | who: now nobody (404)"}, absent: "opens"},
+		"widened to paths without a route": {
+			before: route("r", "/a", upstream+anybody), after: route("r", "/", upstream+anybody),
+			want: []string{"opens LETS IN: r (/) | who: now any credential (was: nobody (404)"},
+		},
 		"methods stop": {
 			before: app, after: app + child("/login", "rules = [{ methods = ['POST'], anonymous = true }]"),
 			want: []string{"closes REFUSES all: methods other than POST at r (/login)…now nobody (405), because the route has no rule for the method"},
@@ -510,8 +514,12 @@ func TestCompare_SaysWhatIsCountedAndMatched(t *testing.T) {
 			"5 a request",
 		}, absent: "requests a day"},
 		"token prices": {before: routes, after: daily(post, sheet), want: []string{"now 5,000,000 units a day"}, absent: "requests a day"},
-		"a whole tag":  {before: routes, after: routes + tokens + sheet + row("small"), want: []string{"model small: input 1, output 1…must match exactly, without a date"}},
-		"a prefix":     {before: routes, after: routes + tokens + sheet + row("small*"), want: []string{"model small*"}, absent: "exactly"},
+		"a rate loses its prices": {
+			before: routes + limit("'key'", 9000, "1m", "routes = ['r']\ncost_header = 'X-Cost'"), after: routes + limit("'key'", 9000, "1m", "routes = ['r']"),
+			want: []string{"opens COSTS LESS…p: now 1 a request (was: what the header X-Cost states)"},
+		},
+		"a whole tag": {before: routes, after: routes + tokens + sheet + row("small"), want: []string{"model small: input 1, output 1…must match exactly, without a date"}},
+		"a prefix":    {before: routes, after: routes + tokens + sheet + row("small*"), want: []string{"model small*"}, absent: "exactly"},
 		"the model as tag_field": {
 			before: routes, after: app + child("/v1", post+"tag_field = 'model'") + tokens + sheet + row("small"),
 			want: []string{"model small: input 1, output 1 for a million tokens"},

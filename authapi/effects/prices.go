@@ -49,10 +49,7 @@ func (p *priced) values(tag string) map[topic]value {
 	}
 	fixed, isBalance := amount(p.Cost, number(p.Cost)+" a request"), p.Rule.Algorithm == limiter.Balance
 	fixed.usual = p.Cost == 1 && !isBalance // the limit says "requests"
-	values := map[topic]value{topicRefund: p.refund()}
-	if p.Sold || p.Prices != nil { // other limits count the route's cost
-		values[topicPrice] = fixed
-	}
+	values := map[topic]value{topicPrice: fixed, topicRefund: p.refund()}
 	if isBalance {
 		values[topicBalance] = value{text: "one balance " + counterText(p.Spending)}
 	}
@@ -209,11 +206,10 @@ func priceLine(old, now *priced, t topic, was, is value) line {
 	switch {
 	case is.text == "", was.text == is.text, was.text == "" && is.usual, t == topicBalance && old != nil:
 		return line{}
+	case t == topicPrice && countsRouteCost(now.Spending) && (old == nil || countsRouteCost(old.Spending)): // one line has that for all limits
+		return line{}
 	case old == nil:
 		return l
-	}
-	if !now.Sold && now.Prices == nil {
-		l.section = sectionLimit
 	}
 	var d direction
 	for name, n := range was.amounts {

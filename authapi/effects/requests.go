@@ -60,9 +60,11 @@ func (c *comparison) addMoves(list []*area) []*area {
 		if c.before == nil || now == nil {
 			continue
 		}
-		old, own := c.earlier[now], c.after.home[now] == a
-		a.isNew, a.arrival = old == nil && own, old != nil && !old.SamePlace(now) && a.routes[0] != old
-		if from := c.before.home[old]; a.arrival && own && from != nil {
+		old, home := c.earlier[now], c.after.home[now]
+		from := c.before.home[old]
+		moved := from != nil && !old.SamePlace(now) && !from.Within(home.Area) // a route that only grows is news for its new paths
+		a.isNew, a.arrival = old == nil && a == home, moved && a.routes[0] != old
+		if a.arrival && a == home {
 			methods := addNew(slices.Clone(a.methods), from.methods...)
 			list = append(list, &area{Area: a.Area, index: len(list), routes: []*route.CompiledRoute{old, now}, methods: methods, proxied: a.proxied, origin: from.Area})
 		}
