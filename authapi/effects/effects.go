@@ -2,8 +2,8 @@
 //
 // Start with [Compare] for a change, and [Table] for one version. Both make up requests (requests.go) and callers (callers.go), and let
 // an [edge.Sampler] decide each pair. That decision is a cell (cells.go). If responses state the cost, the cell also prices made-up
-// responses (responses.go). who.go, terms.go and prices.go turn the cells of a request into lines, each with a subject, an old and a
-// new value. lines.go merges equal lines, and layout.go gives them headings and an order.
+// responses (responses.go). who.go, terms.go and prices.go turn the cells of a request into lines. A line has a topic (topics.go), an old
+// and a new value. lines.go merges equal lines, and layout.go gives them headings and an order.
 //
 // The cells come from the code that decides real requests, so they are true. But they are samples: docs/reference/effects.md says
 // what they cannot see. Nothing here reads the state, the clock or the network, and nothing may refuse a change because of a row.

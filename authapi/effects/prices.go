@@ -78,7 +78,8 @@ func (p *priced) values(tag string) map[topic]value {
 // perEventValue has its amount in millionths.
 func perEventValue(s *price.Source) value {
 	v := amount(s.PerEvent*1e6, number(s.PerEvent)+" for each event")
-	switch v.usual = s.PerEvent == 0; {
+	v.usual = s.PerEvent == 0
+	switch {
 	case v.usual && s.Tokens != nil:
 		v.text, v.amounts[""] = "a token of output for each event", s.Tokens.Output
 	case v.usual:
@@ -104,7 +105,8 @@ func fieldsValue(s *price.Source) value {
 	v := value{amounts: map[string]int64{}}
 	var fields []string
 	for i, field := range s.Fields {
-		if v.amounts[field] = 1e6; s.PerMillion != nil {
+		v.amounts[field] = 1e6
+		if s.PerMillion != nil {
 			v.amounts[field], field = s.PerMillion[i], field+" "+number(s.PerMillion[i])
 		}
 		fields = append(fields, field)
@@ -149,7 +151,8 @@ func (p *priced) unpriced() value {
 		if !readsTokens || q.usage > statesIfAsked {
 			continue
 		}
-		switch all = addNew(all, r); {
+		all = addNew(all, r)
+		switch {
 		case q.basis == requestlog.BasisDefault:
 			byDefault = addNew(byDefault, r)
 		case q.units == 0 && q.basis != requestlog.BasisFixed:

@@ -106,13 +106,14 @@ func restyle(lines []remarked, style line) []remarked {
 func (c *comparison) card(s *sampled, p *person) (lines []remarked) {
 	is := p.after
 	basic := remarked{line: line{section: sectionLimit, topic: topicBasic, now: noLimit}}
-	if len(is.limits) > 0 && is.limits[0].Basic {
+	hasBasic := len(is.limits) > 0 && is.limits[0].Basic
+	if hasBasic {
 		basic.now = limitText(&is.limits[0])
 	}
 	if s.area.undescribed() {
 		return []remarked{basic}
 	}
-	if is.anonymous == (basic.now != noLimit) {
+	if is.anonymous == hasBasic { // a visitor's limit, or a credential without one
 		lines = append(lines, basic)
 	}
 	if cost := is.routeCost(); cost > 1 {
@@ -179,7 +180,8 @@ func (c *comparison) difference(p *person) (lines []remarked) {
 	}
 	olds := appLines(p, was)
 	for i, l := range appLines(p, is) {
-		if l.was = olds[i].now; l.was != l.now && l.was != "" && l.now != "" {
+		l.was = olds[i].now
+		if l.was != l.now && l.was != "" && l.now != "" {
 			l.kind, l.rank = Changes, rankChanges
 			lines = append(lines, remarked{line: l})
 		}
@@ -290,18 +292,19 @@ func (c *comparison) asNewPlan(p *person, lines []remarked) []remarked {
 		}
 	}
 	for i := range p.after.limits {
-		now, l := &p.after.limits[i], line{rank: rankNewPlan, kind: Still, section: sectionLimit, topic: topicBasic}
+		now := &p.after.limits[i]
 		if old := p.before.counterpart(now); old == nil || old.Rule != now.Rule {
 			continue
 		}
-		if l.now = limitText(now); !now.Basic {
+		l := line{rank: rankNewPlan, kind: Still, section: sectionLimit, topic: topicBasic, now: limitText(now)}
+		if !now.Basic {
 			limits := c.after.configured(now.Stored).PlanLimits
-			if _, own := limits[c.planName(p.caller.traits[byPlan])]; !own {
-				l.now += ", as without a plan: it has no value in plan_limits"
-			}
-			if l.policy, l.topic = now.Policy, topicLimit; len(limits) == 0 && !now.Sold || now.Rule.Algorithm == limiter.Balance {
+			_, hasOwn := limits[c.planName(p.caller.traits[byPlan])]
+			if plansMatter := now.Sold || len(limits) > 0; !plansMatter || now.Rule.Algorithm == limiter.Balance {
 				continue
 			}
+			l.policy, l.topic = now.Policy, topicLimit
+			l.now += either(hasOwn, "", ", as without a plan: it has no value in plan_limits")
 		}
 		lines = append(lines, remarked{line: l})
 	}

@@ -43,6 +43,7 @@ const (
 	placeFields = "path host exact parent"
 	priceFields = "token_prices cost_header cost_fields cost_per_million prices"
 	ruleFields  = "limit window algorithm burst time_zone anchor_day by plan_limits"
+	countFields = ruleFields + " " + priceFields + " routes plans layers environments methods shadow"
 )
 
 // topics has the name of each topic, and the settings whose change it shows: those of its routes, of its policy, and others.
@@ -56,7 +57,7 @@ var topics = map[topic]struct{ name, route, policy, global string }{
 	topicOthers:     {route: "rules", global: "scopes"},
 	topicBasic:      {name: "basic limit", route: "anonymous_limit basic_limit", global: "limits.exempt_networks"},
 	topicRouteCost:  {name: "units that a request counts", route: "rules"},
-	topicCounted:    {route: "rules tag_header tag_field include_usage", policy: ruleFields + " " + priceFields + " routes plans layers environments methods shadow", global: "limits.exempt_networks"},
+	topicCounted:    {route: "rules tag_header tag_field include_usage", policy: countFields, global: "limits.exempt_networks"},
 	topicLimit:      {policy: ruleFields},
 	topicPrice:      {route: "rules tag_header tag_field", policy: priceFields},
 	topicSurcharges: {name: "surcharges", policy: "cost_header cost_fields cost_per_million prices"},

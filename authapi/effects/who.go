@@ -3,248 +3,12 @@ package effects
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
-	"strings"
-
-	"sluice/raftfsm/state"
 )
 
-// This file derives the lines about who gets in. Their values describe the admitted callers of a version. Their direction comes from the
-// callers whose admission changes, and each of those belongs to one line.
-
-// person is a caller, wherever it sends its credential. Each of its cells is from a place that the version reads, if there is one.
-type person struct {
-	pair
-	read [2]bool // by the index of a version
-}
-
-// reads returns whether a version reads a caller's credential in an area. Without a route, it has no say.
-func (c *comparison) reads(a *area, version int) func(*caller) bool {
-	if other := len(a.routes) - 1 - version; a.routes[version] == nil && a.routes[other] != nil {
-		version = other
-	}
-	r, places := a.routes[version], map[kind][]string{visitor: {""}}
-	return func(who *caller) bool {
-		if _, known := places[who.kind]; !known && r != nil {
-			places[who.kind] = placesOf(&c.versions[version].Routes[r.Index], who.kind)
-		}
-		return r == nil || slices.Contains(places[who.kind], who.traits[byPlace])
-	}
-}
-
-// staysUsed reports whether each version admits somebody. Otherwise the places of credentials are no news.
-func (s *sampled) staysUsed() bool {
-	return slices.ContainsFunc(s.pairs, func(p pair) bool { return p.before.admitted() }) &&
-		slices.ContainsFunc(s.pairs, func(p pair) bool { return p.after.admitted() })
-}
-
-func (c *comparison) cellOf(p *pair, version int) *cell {
-	if version < len(c.versions)-1 {
-		return p.before
-	}
-	return p.after
-}
-
-// people returns the callers of a request without their places. Those whose credential no version reads are mere visitors, and left out.
-func (c *comparison) people(s *sampled) (list []*person) {
-	readBefore, readAfter := c.reads(s.area, 0), c.reads(s.area, len(c.versions)-1)
-	known, unused := map[holder]*person{}, !s.staysUsed()
-	for _, p := range s.pairs {
-		before, after := readBefore(p.caller), readAfter(p.caller)
-		if !before && !after {
-			continue
-		}
-		who := known[p.caller.person()]
-		if who == nil {
-			who = &person{pair: p, read: [2]bool{unused, unused}}
-			known[p.caller.person()], list = who, append(list, who)
-		}
-		if before {
-			who.before, who.read[0] = p.before, true
-		}
-		if after {
-			who.after, who.read[1] = p.after, true
-		}
-	}
-	return list
-}
-
-func (p *person) alwaysRead() bool { return p.read[0] && p.read[1] }
-
-// admitted is what one version does with the callers of a request.
-type admitted struct {
-	people []*person
-	cell   func(*person) *cell
-}
-
-func (c *comparison) admittedBy(version int, people []*person) admitted {
-	unread := func(p *person) bool { return !p.read[version] }
-	return admitted{slices.DeleteFunc(slices.Clone(people), unread), func(p *person) *cell { return c.cellOf(&p.pair, version) }}
-}
-
-// split returns the traits of the selected callers that meet the route's needs, and of those that do not. It keeps only the listed traits.
-// A caller without a balance meets the needs, because another line names it.
-func (a admitted) split(selects func(*caller) bool, kept ...trait) (yes, no [][traits]string) {
-	for _, p := range a.people {
-		if !selects(p.caller) {
-			continue
-		}
-		var who [traits]string
-		for _, t := range kept {
-			who[t] = p.caller.traits[t]
-		}
-		if result := a.cell(p); result.admitted() || result.lacksBalance() {
-			yes = addNew(yes, who)
-		} else {
-			no = addNew(no, who)
-		}
-	}
-	return yes, slices.DeleteFunc(no, func(who [traits]string) bool { return slices.Contains(yes, who) })
-}
-
-// where returns the callers with a result that test accepts.
-func (a admitted) where(test func(*caller, *cell) bool) (pairs []*pair) {
-	for _, p := range a.people {
-		if test(p.caller, a.cell(p)) {
-			pairs = append(pairs, &p.pair)
-		}
-	}
-	return pairs
-}
-
-// fact is the value of a line in one version.
-type fact struct {
-	topic  topic
-	detail string
-	value  string
-	usual  bool    // a card leaves it out
-	pairs  []*pair // the callers that it is about
-	// needs has the parts of the value that can change alone. It is nil if the value has alternatives.
-	needs *[traits]string
-	// total means that the value says it all: anybody or nobody gets in.
-	total bool
-}
-
-// facts returns the who lines of a version. Each version has the same topics in the same order, and topicNeeds is the first.
-func (c *comparison) facts(s *sampled, version int, people []*person) []fact {
-	a, v := c.admittedBy(version, people), c.versions[version]
-	list := []fact{c.needsFact(a), accountsFact(a, v), rolesFact(a), c.balanceFact(a, people)}
-	for _, name := range c.issuers() {
-		list = append(list, c.issuerFact(a, name))
-	}
-	places := usualPlaces
-	if r := s.area.routes[version]; r != nil {
-		places = addNew(placesOf(&v.Routes[r.Index], accountKey), placesOf(&v.Routes[r.Index], accountSession)...)
-		slices.Sort(places)
-	}
-	return append(list, fact{topic: topicPlaces, value: cmp.Or(placesText(places), "nowhere"), usual: slices.Equal(places, usualPlaces), pairs: list[0].pairs})
-}
-
-var usualPlaces = []string{placeBearer, placeKey}
-
-// needsFact says what the route's rule and networks ask for. It looks at the first kind of caller that can meet that.
-func (c *comparison) needsFact(a admitted) fact {
-	f := fact{topic: topicNeeds, pairs: a.where(func(_ *caller, result *cell) bool { return result.admitted() })}
-	if f.pairs == nil {
-		f.value, f.total = "nobody"+refusalText(a.cell(a.people[0])), true
-		return f
-	}
-	for _, k := range []kind{visitor, customerKey, issuerToken, sellerSession, ownerlessKey, accountKey, accountSession} {
-		yes, no := a.split(func(who *caller) bool { return who.kind == k }, byEnvironment, byPlan, byScopes, byNetwork)
-		if yes == nil {
-			continue
-		}
-		var alternatives []string
-		for _, b := range boxes(yes, no) {
-			needs := c.needsOf(&b, no)
-			f.needs, alternatives = &needs, append(alternatives, needsText(k, needs))
-		}
-		f.value, f.total = strings.Join(alternatives, "; or "), k == visitor
-		if len(alternatives) > 1 || k == visitor {
-			f.needs = nil
-		}
-		break
-	}
-	return f
-}
-
-func accountsFact(a admitted, v *version) fact {
-	f := fact{topic: topicAccounts, pairs: a.where(func(who *caller, result *cell) bool { return who.kind.ofAccount() && result.admitted() })}
-	lacksScope := func(who *caller, result *cell) bool { return who.kind.ofAccount() && result.beyondSelfService() }
-	switch {
-	case slices.ContainsFunc(f.pairs, func(p *pair) bool { return p.caller.isStranger() }) && !v.Auth.RegistrationClosed:
-		f.value = "ANYBODY WHO REGISTERS gets in"
-	case f.pairs != nil:
-		f.value, f.usual = either(v.Auth.RegistrationClosed, "existing ones get in", "some get in"), true
-	case a.where(lacksScope) != nil:
-		f.value = "refused, because scopes.self_service lacks the scope"
-	default:
-		f.value, f.usual = "refused", true
-	}
-	return f
-}
-
-func rolesFact(a admitted) fact {
-	yes, no := a.split(func(who *caller) bool { return who.kind.hasSession() }, byRole)
-	f := fact{topic: topicRoles, value: either(yes == nil, "none", "all"), usual: yes == nil || len(no) == 0}
-	f.pairs = a.where(func(who *caller, result *cell) bool { return who.kind.hasSession() && result.admitted() })
-	if !f.usual {
-		f.value += " but " + list(valuesOf(no, byRole), "and")
-	}
-	return f
-}
-
-func (c *comparison) balanceFact(a admitted, people []*person) fact {
-	f := fact{topic: topicNoBalance, value: "no caller", pairs: a.where(func(_ *caller, result *cell) bool { return result.lacksBalance() })}
-	if f.usual = f.pairs == nil; f.usual {
-		return f
-	}
-	yes, no := callerSet{}, callerSet{}
-	for _, p := range people {
-		if result := a.cell(p); result.lacksBalance() {
-			yes[p.caller.admittedAs()] = true
-		} else if result.admitted() {
-			no[p.caller.admittedAs()] = true
-		}
-	}
-	f.value = c.name(yes, no).text
-	return f
-}
-
-// issuerFact says which tokens of an issuer get in, if they have what the rule needs besides claims.
-func (c *comparison) issuerFact(a admitted, issuer string) fact {
-	f := fact{topic: topicIssuer, detail: issuer, value: "refused", needs: new([traits]string)}
-	f.pairs = a.where(func(who *caller, result *cell) bool { return who.issuer == issuer && result.admitted() })
-	var accepted, audiences []string
-	for _, of := range c.audiences() {
-		yes, _ := a.split(func(who *caller) bool { return who.class == of && who.issuer == issuer }, byIssuerClaims, byClaims)
-		if yes == nil {
-			continue
-		}
-		audiences = append(audiences, of.audience+prefixed(", with ", c.claims.text(valuesOf(yes, byIssuerClaims))))
-		f.needs[byClaims] = prefixed(", and with ", c.claims.text(valuesOf(yes, byClaims)))
-		accepted = append(accepted, audiences[len(audiences)-1]+f.needs[byClaims])
-	}
-	if accepted != nil {
-		const accepts = "accepted for the audience "
-		f.value, f.needs[byIssuerClaims] = accepts+strings.Join(accepted, "; or "), accepts+strings.Join(audiences, "; or ")
-	}
-	return f
-}
-
-// text names the claims of some tokens. It leaves out a token that has more than another.
-func (sets claimSets) text(keys []string) string {
-	hasMore := func(key string) bool {
-		return slices.ContainsFunc(keys, func(other string) bool {
-			common := maps.Clone(sets[key])
-			maps.DeleteFunc(common, func(name string, _ []string) bool { return sets[other][name] == nil })
-			return other != key && maps.EqualFunc(common, sets[other], slices.Equal)
-		})
-	}
-	return list(slices.DeleteFunc(slices.Clone(keys), hasMore), "or")
-}
+// This file compares who gets in. The values of its lines are those of facts.go. Their direction comes from the callers whose admission
+// changes, and each of those belongs to one line.
 
 // whoLines returns the lines about admission.
 func (c *comparison) whoLines(s *sampled, people []*person) (list findings) {
@@ -337,14 +101,15 @@ func (list *findings) addPlaces(old, now *fact, pairs []*pair) {
 	}
 }
 
-// addChange adds a line for the callers that it lets in or refuses. If it does both, the text shows it once.
+// addChange adds a line for the callers that it lets in or refuses, and returns its rank. If it does both, the text shows it once.
+// l has a rank already if it is about visitors, or about everybody.
 func (list *findings) addChange(l line, remark string, gained, lost []*pair) rank {
 	rated := l.rate(direction{opens: gained != nil, closes: lost != nil}, max(l.rank, rankLetsIn), max(l.rank, rankSwaps), rankRefuses)
 	if gained != nil {
 		list.add(rated, remark, gained...).named = l.topic == topicOthers
 	}
 	if lost != nil {
-		l.kind, l.rank, l.hidden = Closes, max(min(l.rank, rankRefusesAll), rankRefuses), gained != nil
+		l.kind, l.rank, l.hidden = Closes, either(l.rank == rankRefusesAll, l.rank, rankRefuses), gained != nil
 		list.add(l, remark, lost...).named = l.topic == topicOthers
 	}
 	return rated.rank
@@ -369,9 +134,11 @@ func (f *fact) explains(p *pair) bool {
 // addAdmissions gives each caller whose admission changes to the most specific line that changes too.
 func (c *comparison) addAdmissions(list *findings, s *sampled, old, now []fact, gained, lost []*pair) {
 	needsChange, total := old[0].value != now[0].value, old[0].total || now[0].total
-	if opens := c.before.Auth.RegistrationClosed; opens != c.after.Auth.RegistrationClosed && !now[0].total {
-		changed := either(opens, &gained, &lost)
-		*changed = addNew(*changed, slices.DeleteFunc(slices.Clone(now[1].pairs), func(p *pair) bool { return !p.caller.isStranger() })...)
+	if c.before.Auth.RegistrationClosed != c.after.Auth.RegistrationClosed && !now[0].total {
+		// The samples have their accounts already, so no cell shows this.
+		strangers := slices.DeleteFunc(slices.Clone(now[0].pairs), func(p *pair) bool { return !p.caller.isStranger() })
+		changed := either(c.after.Auth.RegistrationClosed, &lost, &gained)
+		*changed = addNew(*changed, strangers...)
 	}
 	beside := line{rank: rankNewRoute, kind: Still}
 	for i := len(now) - 2; i >= 0; i-- { // the last is about places
@@ -391,7 +158,8 @@ func (c *comparison) addAdmissions(list *findings, s *sampled, old, now []fact, 
 			l.rank, l.gathers, remark = rankLetsAnybodyIn, true, s.tokenAdvice()
 			l.now += either(i == 0, visitorLimitText(gains), "")
 		}
-		if rated := list.addChange(l, remark, gains, losses); i == 0 && (gains != nil || losses != nil) {
+		rated := list.addChange(l, remark, gains, losses)
+		if i == 0 && (gains != nil || losses != nil) {
 			beside.rank = rated
 		}
 	}
@@ -472,9 +240,4 @@ func (s *sampled) tokenAdvice() string {
 		return ""
 	}
 	return `The application's own Bearer tokens get 401. To pass them on, write credentials = ["x-api-key"].`
-}
-
-// isStranger reports whether anybody becomes this caller by registering.
-func (c *caller) isStranger() bool {
-	return c.kind.ofAccount() && c.traits[byPlan] == "" && cmp.Or(c.traits[byRole], state.RoleOwner) == state.RoleOwner
 }
