@@ -66,9 +66,9 @@ func TestUpgrade_UnknownConditions_Long(t *testing.T) {
 	newer.ApplySettings(t, documents["token_prices"])
 	newer.Run(1, "backup", "--out", backup)
 	newer.End(syscall.SIGTERM, 1)
-	const backupLevel = "level 14" // that of the cluster which wrote it
-	c.WantFailure(t, 1, backupLevel, "restore", backup, "--force", "--yes-replace", c.ClusterID(1))
-	c.WantFailure(t, 3, backupLevel, "restore", backup, "--force", "--yes-replace", c.ClusterID(1))
+	clusterLevel := fmt.Sprint("level ", state.Level) // of a cluster of this version, and of its backups
+	c.WantFailure(t, 1, clusterLevel, "restore", backup, "--force", "--yes-replace", c.ClusterID(1))
+	c.WantFailure(t, 3, clusterLevel, "restore", backup, "--force", "--yes-replace", c.ClusterID(1))
 	c.MakeLeader(3)
 	harness.WriteExample(t, followed, documents["token_prices"])
 	awaitFileRefusal(c, 3, "token_prices")
@@ -95,12 +95,12 @@ func TestUpgrade_UnknownConditions_Long(t *testing.T) {
 
 	// The old release can return neither with new data nor with old data, and cannot join without data.
 	c.End(syscall.SIGTERM, 3)
-	wantNeverServes(c, before, 3, office, needsLevel)
-	wantNeverServes(c, before, 4, office, "was removed|"+needsLevel)
+	wantNeverServes(c, before, 3, office, clusterLevel)
+	wantNeverServes(c, before, 4, office, "was removed|"+clusterLevel)
 	if err := os.RemoveAll(filepath.Join(filepath.Dir(c.ConfigFile(4)), "data")); err != nil {
 		t.Fatal(err)
 	}
-	wantNeverServes(c, before, 4, office, needsLevel)
+	wantNeverServes(c, before, 4, office, clusterLevel)
 }
 
 // initWithRelease sets a cluster up with another release's `sluice init`, and starts it. A restart upgrades a node. edits are pairs of a
