@@ -190,10 +190,11 @@ func TestUpgrade_Refills_Long(t *testing.T) {
 
 // TestUpgrade_PeriodEndCostsNoMore_Long sends the same calls across a midnight to the previous release and to this version. None may
 // fail, and the log may get at most a tenth more entries.
+//
+// It keeps the processors busy, so it runs alone. Password hashes have a low priority, and other tests' registrations would time out.
 func TestUpgrade_PeriodEndCostsNoMore_Long(t *testing.T) {
 	longtest.Skip(t)
 	previous, current := movablePrograms(t)
-	t.Parallel()
 	entries := map[string]int{}
 	for name, program := range map[string]string{"previous": previous, "current": current} {
 		t.Run(name, func(t *testing.T) { entries[name] = openRefillShop(t, program).crossMidnight() })
