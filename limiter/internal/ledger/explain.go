@@ -91,6 +91,18 @@ type Total struct {
 	NextMillis int64
 }
 
+// forecastStart returns the earliest subwindow in which a forecast of the explanations begins. A subwindow may end between two
+// nodes' answers.
+func forecastStart(g rule.Grid, explanations []rule.Explanation) int64 {
+	start := g.At(explanations[0].AtMillis)
+	for i := range explanations {
+		if e := &explanations[i]; len(e.Free) > 1 {
+			start = min(start, g.At(e.AtMillis))
+		}
+	}
+	return start
+}
+
 // Sum computes a bucket's state in the whole cluster from the nodes' explanations, which must be from about the same time. The
 // result is exact if every node has supplied one. For a fixed window, Sum skips any explanation that describes a different window
 // than the first one does. The parameter cost is the next request's cost in units.
@@ -101,6 +113,7 @@ func Sum(explanations []rule.Explanation, cost int64) (total Total) {
 	}
 	first := &explanations[0]
 	g, now := rule.GridOf(&first.Rule), first.AtMillis
+	start := forecastStart(g, explanations)
 	var forecast window.Forecast
 	var available int64
 	decided, idle := false, false
@@ -117,9 +130,13 @@ func Sum(explanations []rule.Explanation, cost int64) (total Total) {
 		decided = true
 		idle = idle || e.Idle || e.Lost
 		available += max(int64(e.Room), 0)
+		ahead := 0 // the subwindows by which e.Free begins later than the forecast
+		if len(e.Free) > 1 {
+			ahead = int(g.At(e.AtMillis) - start)
+		}
 		for k := range forecast {
-			if k < len(e.Free) {
-				forecast[k] += int64(e.Free[k])
+			if own := max(k-ahead, 0); own < len(e.Free) {
+				forecast[k] += int64(e.Free[own])
 			} else {
 				forecast[k] += max(int64(e.Room), 0)
 			}
@@ -136,7 +153,7 @@ func Sum(explanations []rule.Explanation, cost int64) (total Total) {
 	switch {
 	case !decided || cost > rule.MaxAtOnce(&first.Rule): // NextMillis stays 0
 	case windows:
-		total.NextMillis = forecast.When(g, g.At(now), cost*rule.Unit, now)
+		total.NextMillis = forecast.When(g, start, cost*rule.Unit, now)
 		if total.Remaining < cost && total.NextMillis == now {
 			// The limit was lowered. Some nodes have free shares, but others have spent more than theirs.
 			for i := range explanations {
