@@ -287,7 +287,7 @@ func TestCompare_PathsThatChangeTheirRoute(t *testing.T) {
 		}},
 		"paid": {
 			before: app + child("/a", "") + credits + "routes = ['r']", after: app + child("/b", "") + credits + "routes = ['r']",
-			want: []string{"opens COSTS LESS: /a, which now falls to the route app | pays, credits: now NOTHING"}, absent: "costs more",
+			want: []string{"opens COSTS LESS: /a, which now falls to the route app | pays, credits: now NOTHING", "closes costs more: /b, which now falls to a moved route"},
 		},
 		"all other guards": {
 			before: "plans.pro.limit = 100\n" + site +

@@ -126,8 +126,8 @@ func (c *comparison) findings(s *sampled, people []*person) findings {
 		case !s.area.arrival:
 		case f.rank == rankRefuses && f.topic == topicNeeds:
 			f.now, f.gathers = "only those whom the moved route admits", true
-		default: // the moved route is compared with its own earlier card instead
-			f.hidden = f.hidden || !wasUsed || f.rank < rankCheaperInPart
+		default: // its own earlier card says the rest, unless the path's callers gain something or pay more
+			f.hidden = f.hidden || !wasUsed || (f.rank < rankCheaperInPart && f.rank != rankCostsMore)
 		}
 	}
 	return list
