@@ -107,7 +107,8 @@ func (s *Service) countStops(org *state.Organization, stops *Stops) {
 		complete = complete && customers && holds
 	}
 	stops.Complete = stops.Complete && complete
-	stops.Detail = fmt.Sprintf("While it is disabled, its keys (%d) and its members' sessions in it (members: %d) get a 403, and their streams end.",
+	stops.Detail = fmt.Sprintf("While it is disabled, its keys (%d) and its members' sessions in it (members: %d) get a 403, "+
+		"and their streams through the gateway end.",
 		stops.Keys, stops.Members)
 	if org.Seller {
 		stops.Detail += fmt.Sprintf(" It is a seller, so all its customers (%d) lose access too. Its open holds (%d) cannot be settled, and expire.",
