@@ -31,7 +31,7 @@ func (c *comparison) reads(a *area, version int) func(*caller) bool {
 	}
 }
 
-// staysUsed reports whether each version admits somebody. Otherwise the places of credentials are no news.
+// staysUsed reports whether each version admits somebody. Otherwise it does not matter where credentials are read.
 func (s *sampled) staysUsed() bool {
 	return slices.ContainsFunc(s.pairs, func(p pair) bool { return p.before.admitted() }) &&
 		slices.ContainsFunc(s.pairs, func(p pair) bool { return p.after.admitted() })
@@ -120,7 +120,7 @@ type fact struct {
 	pairs  []*pair // the callers that it is about
 	// needs has the parts of the value that can change alone. It is nil if the value has alternatives.
 	needs *[traits]string
-	// total means that the value says it all: anybody or nobody gets in.
+	// total means that anybody or nobody gets in, so the other facts add nothing.
 	total bool
 }
 

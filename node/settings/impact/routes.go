@@ -159,7 +159,7 @@ func (c *Change) access(who customer, r routeChange) (lost losses) {
 		_, keysPass := r.after[policy.Caller{Kind: policy.OwnersKeys, Plan: plan, Method: caller.Method}]
 		switch {
 		case admitted:
-			lost.counting = lost.counting || was == policy.Counted && payment == policy.Uncounted
+			lost.counting = lost.counting || (was == policy.Counted && payment == policy.Uncounted)
 		case caller.Kind == policy.OwnersTokens && keysPass:
 			lost.tokens = true
 		default:
