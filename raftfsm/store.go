@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
+	"time"
 
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/options"
@@ -109,7 +111,7 @@ func openDB(dir string, logger *slog.Logger) (_ *badger.DB, err error) {
 	opts.NumVersionsToKeep = 1
 	// Apply's durability comes from the Raft log; see Sync before snapshots and the RUNNING file.
 	opts.SyncWrites = false
-	db, err := badger.Open(opts)
+	db, err := openOnceUnlocked(opts)
 	if errors.Is(err, badger.ErrEncryptionKeyMismatch) { // nothing is encrypted: the file is not what was written
 		return nil, damagedf(filepath.Join(dir, badger.KeyRegistryFileName), "%v", err)
 	}
@@ -117,6 +119,21 @@ func openDB(dir string, logger *slog.Logger) (_ *badger.DB, err error) {
 		return nil, fmt.Errorf("open database: %w", err)
 	}
 	return db, nil
+}
+
+// lockTimeout is how long a database may stay locked after it was closed.
+const lockTimeout = 2 * time.Second
+
+// openOnceUnlocked waits for the lock of the database. Badger unlocks by closing a file, and a child process, such as a password
+// hasher, shares that file until it runs its own program. Badger's error keeps only the text of its cause.
+func openOnceUnlocked(opts badger.Options) (*badger.DB, error) {
+	for waited := time.Duration(0); ; waited += lockTimeout / 100 {
+		db, err := badger.Open(opts)
+		if err == nil || !strings.HasSuffix(err.Error(), syscall.EWOULDBLOCK.Error()) || waited >= lockTimeout {
+			return db, err
+		}
+		time.Sleep(lockTimeout / 100) //nolint:forbidigo // it decides when the database opens, and nothing in the state
+	}
 }
 
 // badgerLogger passes warnings and errors on; Badger's informational lines are debug lines here.
