@@ -73,12 +73,12 @@ func OpenHighWater(dir string) (m *HighWaterFile, fresh bool, err error) {
 	found, empty, err := m.read()
 	switch {
 	case err != nil:
-		return nil, false, errors.Join(fmt.Errorf("read mark: %w", err), f.Close())
+		return nil, false, errors.Join(fmt.Errorf("read mark: %w", err), m.Close())
 	case empty:
 		// An earlier process created the file but died before its first write, so it cannot have spent or lent any units.
 		fresh = true
 	case !found:
-		return nil, false, errors.Join(rule.ErrDamaged, f.Close())
+		return nil, false, errors.Join(rule.ErrDamaged, m.Close())
 	}
 	return m, fresh, nil
 }
@@ -169,7 +169,7 @@ func (m *HighWaterFile) Write(inc uint64, history *History) error {
 }
 
 // Close closes the file and releases its lock.
-func (m *HighWaterFile) Close() error { return m.f.Close() }
+func (m *HighWaterFile) Close() error { return errors.Join(unlockFile(m.f), m.f.Close()) }
 
 // RecordMagic is the first word of the records file, whose format table/records.go describes. It is also the seed of HashWords.
 const RecordMagic = 0x31434552_4c554c53

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"testing"
 )
 
@@ -37,6 +38,31 @@ func TestMark_TornWrite(t *testing.T) {
 		t.Fatalf("fresh %v, incarnation %d, %+v, %v; want the copy before the torn one", fresh, m.Inc, m.Past, err)
 	}
 	if err := m.Close(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// A child process shares its parent's files, and so their locks, until it runs its own program.
+func TestMark_OpensAgainWhileAChildHasTheFile(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	m, _, err := OpenHighWater(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	inherited, err := syscall.Dup(int(m.f.Fd()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer syscall.Close(inherited)
+	if err := m.Close(); err != nil {
+		t.Fatal(err)
+	}
+	again, _, err := OpenHighWater(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := again.Close(); err != nil {
 		t.Fatal(err)
 	}
 }
