@@ -629,3 +629,42 @@ func TestCompare_WithoutTimeTheChangedRoutesComeFirst(t *testing.T) {
 		}
 	}
 }
+
+func TestCompare_KindsOfLimits(t *testing.T) {
+	const slots = "[[limits.policies]]\nname = 'p'\nby = ['owner']\nalgorithm = 'slots'\nlimit = %d\n"
+	costs := func(n int) string {
+		return app + child("/x", fmt.Sprintf("rules = [{ methods = ['*'], cost = %d }]", n))
+	}
+	run(t, map[string]change{
+		"more at once": {
+			before: app + fmt.Sprintf(slots, 2), after: app + fmt.Sprintf(slots, 3),
+			want: []string{"opens looser…now 3 requests at once for each owner (was: 2 requests at once"},
+		},
+		"a shorter window": {
+			before: app + limit("'key'", 5, "5m", ""), after: app + limit("'key'", 5, "10s", ""),
+			want: []string{"opens looser…now 5 requests in 10s for each key (was: 5 requests in 5m"},
+		},
+		"a larger burst": {
+			before: app + limit("'key'", 5, "1m", "algorithm = 'token_bucket'\nburst = 5"),
+			after:  app + limit("'key'", 5, "1m", "algorithm = 'token_bucket'\nburst = 50"),
+			want:   []string{"opens looser…(in bursts of 50)…(was: 5 requests a minute (in bursts of 5)"},
+		},
+		"another algorithm": {
+			before: app + limit("'key'", 5, "1m", "algorithm = 'fixed_window'"), after: app + limit("'key'", 5, "1m", "algorithm = 'sliding_window'"),
+			want: []string{"now 5 requests a minute for each key, in a sliding window (was: 5 requests a minute for each key, in fixed windows)"},
+		},
+		"another time zone": {
+			before: app + limit("'key'", 5, "month", ""), after: app + limit("'key'", 5, "month", "time_zone = 'Asia/Tokyo'"),
+			want: []string{"now 5 requests a month for each key, by the calendar of…Asia/Tokyo…(was: "},
+		},
+		"one counter for all": {
+			before: app + limit("'key', 'route'", 5, "1m", ""), after: app + limit("'route'", 5, "1m", ""),
+			want: []string{"closes tighter…now 5 requests a minute for ALL callers together (was: 5 requests a minute for each combination of"},
+		},
+		"a request counts less": {before: costs(5), after: costs(2), want: []string{"opens looser: r (/x) | limit, units that a request counts: now 2 (was: 5)"}},
+		"a limit becomes a balance": {
+			before: app + strings.Replace(limit("'owner'", 5, "month", ""), "'p'", "'credits'", 1), after: app + credits,
+			want: []string{"opens COSTS LESS in part…now a balance for each owner (was: 5 requests a month for each owner)"},
+		},
+	})
+}
