@@ -130,24 +130,18 @@ func (c *comparison) callers(a *area, method string) (all []caller) {
 	if len(scopes) > 2 { // only a caller with the scopes of both rules gets in under both
 		scopes = addNew(scopes, strings.Join(addNew(strings.Fields(scopes[1]), strings.Fields(scopes[2])...), " "))
 	}
-	add := func(who class, values map[trait][]string) {
-		list := []caller{{class: who}}
-		for t := range traits {
-			list = vary(list, t, values[t])
-		}
-		all = append(all, list...)
-	}
-	add(class{kind: visitor}, nil)
-	add(class{kind: otherService}, map[trait][]string{byPlace: {placeBearer}})
+	add := func(who class, values box) { all = append(all, values.callers(who)...) }
+	add(class{kind: visitor}, box{})
+	add(class{kind: otherService}, box{byPlace: {placeBearer}})
 	sessionPlaces, tokenPlaces := c.places(a, accountSession), c.places(a, issuerToken)
 	for _, k := range []kind{accountSession, sellerSession} {
-		add(class{kind: k}, map[trait][]string{byRole: policy.RolesAll, byPlan: c.plans, byPlace: sessionPlaces})
+		add(class{kind: k}, box{byRole: policy.RolesAll, byPlan: c.plans, byPlace: sessionPlaces})
 	}
 	for _, k := range keyKinds {
-		add(class{kind: k}, map[trait][]string{byEnvironment: {"", state.EnvTest}, byPlan: c.plans, byScopes: scopes, byPlace: c.places(a, k)})
+		add(class{kind: k}, box{byEnvironment: {"", state.EnvTest}, byPlan: c.plans, byScopes: scopes, byPlace: c.places(a, k)})
 	}
 	for _, who := range c.audiences() {
-		values := map[trait][]string{byScopes: scopes, byPlace: tokenPlaces, byIssuerClaims: {""}, byClaims: {""}}
+		values := box{byScopes: scopes, byPlace: tokenPlaces, byIssuerClaims: {""}, byClaims: {""}}
 		for _, v := range c.versions {
 			for _, s := range v.Issuers {
 				if s.Issuer == who.issuer {
@@ -170,19 +164,23 @@ func (c *comparison) callers(a *area, method string) (all []caller) {
 	return c.fromNetworks(a, all)
 }
 
-// vary returns each caller with each value of a trait. Without values, it returns list.
-func vary(list []caller, t trait, values []string) []caller {
-	if values == nil {
-		return list
-	}
-	varied := make([]caller, 0, len(list)*len(values))
-	for _, who := range list {
-		for _, value := range values {
-			who.traits[t] = value
-			varied = append(varied, who)
+// callers returns a caller for each combination of the box's values.
+func (b *box) callers(of class) []caller {
+	list := []caller{{class: of}}
+	for t, values := range b {
+		if values == nil {
+			continue
 		}
+		varied := make([]caller, 0, len(list)*len(values))
+		for _, who := range list {
+			for _, value := range values {
+				who.traits[t] = value
+				varied = append(varied, who)
+			}
+		}
+		list = varied
 	}
-	return varied
+	return list
 }
 
 // addNew appends the values that list lacks.

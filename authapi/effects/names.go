@@ -2,8 +2,6 @@ package effects
 
 import (
 	"cmp"
-	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -312,7 +310,7 @@ func placesText(places []string) string {
 		kind, name, _ := strings.Cut(place, ":")
 		words := map[string]string{
 			placeKey: "X-API-Key", placeCookie: "a cookie", "basic": "HTTP Basic", "scheme": "Authorization: " + name,
-			"header": "the header " + name, "query": fmt.Sprintf("the query parameter %s", name),
+			"header": "the header " + name, "query": "the query parameter " + name,
 		}
 		names = append(names, words[kind])
 	}
@@ -320,33 +318,20 @@ func placesText(places []string) string {
 }
 
 // expand returns the callers of a box for JSON.
-func (c *comparison) expand(who class, b *box) []Caller {
-	callers := []Caller{{Kind: string(who.kind), Issuer: who.issuer, Audience: who.audience}}
-	setters := map[trait]func(to *Caller, value string){
-		byEnvironment: func(to *Caller, value string) { to.Environment = cmp.Or(value, state.EnvLive) },
-		byRole:        func(to *Caller, value string) { to.Role = value },
-		byPlan:        func(to *Caller, value string) { to.Plan = c.planName(value) },
-		byScopes:      func(to *Caller, value string) { to.Scopes = append([]string{}, strings.Fields(value)...) },
-		byPlace:       func(to *Caller, value string) { to.SentIn = value },
-		byNetwork:     func(to *Caller, value string) { to.From = cmp.Or(value, "other") },
-		byClaims: func(to *Caller, value string) {
-			to.Claims = slices.DeleteFunc(append(append([]string{}, to.Claims...), value), func(text string) bool { return text == "" })
-		},
-	}
-	setters[byIssuerClaims] = setters[byClaims]
-	for _, t := range slices.Sorted(maps.Keys(setters)) {
-		if b[t] == nil {
-			continue
+func (c *comparison) expand(of class, b *box) (callers []Caller) {
+	for _, who := range b.callers(of) {
+		has := who.traits
+		to := Caller{Kind: string(of.kind), Issuer: of.issuer, Audience: of.audience, Role: has[byRole], SentIn: has[byPlace]}
+		to.Environment = either(b[byEnvironment] != nil, cmp.Or(has[byEnvironment], state.EnvLive), "")
+		to.Plan = either(b[byPlan] != nil, c.planName(has[byPlan]), "")
+		to.From = either(b[byNetwork] != nil, cmp.Or(has[byNetwork], "other"), "")
+		if b[byScopes] != nil {
+			to.Scopes = append([]string{}, strings.Fields(has[byScopes])...)
 		}
-		var varied []Caller
-		for _, to := range callers {
-			for _, value := range b[t] {
-				copied := to
-				setters[t](&copied, value)
-				varied = append(varied, copied)
-			}
+		if b[byIssuerClaims] != nil || b[byClaims] != nil {
+			to.Claims = slices.DeleteFunc([]string{has[byIssuerClaims], has[byClaims]}, func(text string) bool { return text == "" })
 		}
-		callers = varied
+		callers = append(callers, to)
 	}
 	return callers
 }

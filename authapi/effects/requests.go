@@ -131,8 +131,8 @@ func (v *version) covering(a *route.Area) *route.CompiledRoute {
 func (a *area) addMethods(v *version, r *route.CompiledRoute) {
 	add := func(methods []string, _ *route.Rule) {
 		for _, method := range methods {
-			if method != "*" && !slices.Contains(a.methods, method) {
-				a.methods = append(a.methods, method)
+			if method != "*" {
+				a.methods = addNew(a.methods, method)
 			}
 		}
 	}
