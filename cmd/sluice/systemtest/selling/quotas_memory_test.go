@@ -45,9 +45,13 @@ func TestQuotaMemory_Long(t *testing.T) {
 	}
 	var peak int64
 	var calls atomic.Int64
-	for began := time.Now(); 100*int(calls.Load()) < *manyQuotas && !t.Failed(); {
+	// A node evicts no quota that was used in the last second, and a small one holds 18,000 of one account. A fast machine could
+	// create that many in a second, so each node gets at most 8,000.
+	pace := time.NewTicker(time.Second / 8)
+	defer pace.Stop()
+	for began := time.Now(); 100*int(calls.Load()) < *manyQuotas && !t.Failed(); <-pace.C {
 		var clients sync.WaitGroup
-		for i := range *quotasNodes { // more clients could fill a small node in the second before it may evict
+		for i := range *quotasNodes {
 			clients.Go(func() {
 				for range 10 {
 					wantAllowed(s, "new quotas", 100, 1+i, key, hundred(int(calls.Add(1)), 1)...)
