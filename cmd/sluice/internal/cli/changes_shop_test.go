@@ -2,6 +2,7 @@ package cli_test
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -81,6 +82,14 @@ func (s *shop) post(credential, path, body string) (id, secret string) {
 	if err := json.Unmarshal(text, &created); err != nil || status/100 != 2 {
 		s.t.Fatalf("POST %s: got %d %s", path, status, text)
 	}
+	// The cases expect keys in the order of their creation, but ids of one millisecond sort at random.
+	responded := time.Now().UnixMilli()
+	nodetest.WaitFor(s.t, "the next millisecond", func() error {
+		if time.Now().UnixMilli() == responded {
+			return errors.New("it has not begun")
+		}
+		return nil
+	})
 	return created.ID, created.Key
 }
 
