@@ -164,7 +164,7 @@ const TermsLevel = 6
 const AdvancesLevel = 7
 
 // NewestLevel is the highest level that a cluster of this version can have. The simulators run at it.
-const NewestLevel = DatesLevel
+const NewestLevel = 15
 
 // SetLevel gives the rules the cluster's level at this entry of the log. Without it, they are those of the first release with quotas.
 func (s *Rules) SetLevel(level uint64) { s.level = level }

@@ -6,7 +6,7 @@ package state
 // A cluster has a level too, as part of its state. The leader lets no command above that level into the log, and raises the
 // level only after every member has confirmed that it knows the new one. So an older version never finds an entry at which it
 // would have to stop. A database or snapshot of a higher level than Level is refused.
-const Level uint64 = Level14
+const Level uint64 = Level15
 
 // The levels, and what each changed. Other code names a level by one of these constants. The table of commands has the level of
 // each command, and the tag "level" has that of a field. A constant such as [OwnerLevel] is an alias that a release has exported.
@@ -147,6 +147,9 @@ const (
 	//   - A settlement and an expiry bring the present dates of the hold's quotas and balances.
 	//   - A claim names its hold, so that a retry can complete it. Freeing the claim releases the hold.
 	Level14 = 14
+
+	// Level15 is the level of 0.15.0.
+	Level15 = 15
 )
 
 // RaiseLevel raises the cluster's level; a lower or equal one changes nothing. Refused with CodeInvalid if it is above Level: a
