@@ -38,16 +38,5 @@ func (d *level13Data) check(t *testing.T, c *harness.Cluster) {
 		}
 	}
 	wantKeys(t, c, http.StatusForbidden, d.SuspendedKey)
-
-	const responsesKept = 24 * time.Hour
-	if !younger(d.At, responsesKept.Milliseconds()) {
-		return
-	}
-	again := harness.Request{
-		Method: "POST", Path: "/api/v1/keys/verify", Key: d.ServiceKey, Header: map[string]string{"Idempotency-Key": "order-13"},
-		Raw: `{"credential":"` + d.CustomersKey + `","route":"answers","method":"POST","hold":300}`,
-	}
-	if got := harness.Must(t, c.URLs[0], again, http.StatusOK).Field(t, "hold_id"); got != d.Hold {
-		t.Errorf("the repeated call got the hold %s, want %s", got, d.Hold)
-	}
+	wantSameHold(t, c, d.At, "order-13", d.ServiceKey, d.CustomersKey, d.Hold)
 }

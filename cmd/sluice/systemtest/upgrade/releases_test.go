@@ -77,6 +77,7 @@ type releaseData struct {
 	Level11 *level11Data `json:"level11"` // nil below level 11
 	Level12 *level12Data `json:"level12"` // nil below level 12
 	Level13 *level13Data `json:"level13"` // nil below level 13
+	Level14 *level14Data `json:"level14"` // nil below level 14
 }
 
 func readRelease(t *testing.T, name string) (data releaseData) {

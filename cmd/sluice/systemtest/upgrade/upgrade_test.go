@@ -99,6 +99,9 @@ func openArchive(t *testing.T, release string) {
 		if keys.Level13 != nil {
 			keys.Level13.check(t, c)
 		}
+		if keys.Level14 != nil {
+			keys.Level14.check(t, c)
+		}
 	}
 	undo := func() {
 		t.Helper()
