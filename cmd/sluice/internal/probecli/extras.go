@@ -24,6 +24,7 @@ const (
 	atRandomPath        variant = "random_path"
 	asPreflight         variant = "preflight"
 	withInventedAddress variant = "invented_address"
+	withOtherHost       variant = "other_host"
 )
 
 const (
@@ -39,8 +40,7 @@ func (t *trial) planExtras() {
 	if slices.ContainsFunc(t.keyless.Records, readsForwardedAddress) {
 		t.invented = newRequest(own, noKey, withInventedAddress)
 	}
-	// A public route can refuse too, but only with a 429.
-	if t.keyless.succeeded() || !t.keyless.refusedWith(http.StatusUnauthorized, http.StatusForbidden) {
+	if !t.guarded() {
 		return
 	}
 	t.preflight = newRequest(own, noKey, asPreflight)
@@ -48,6 +48,11 @@ func (t *trial) planExtras() {
 	if !strings.HasPrefix(own.url.Path+"/", indexPHP+"/") {
 		t.belowIndex = comparison{newRequest(target{url: withPath(own.url, indexPHP+own.url.EscapedPath())}, noKey, belowIndexPHP)}
 	}
+}
+
+// guarded reports whether the URL needs a credential. A public route can refuse too, but only with a 429.
+func (t *trial) guarded() bool {
+	return !t.keyless.succeeded() && t.keyless.refusedWith(http.StatusUnauthorized, http.StatusForbidden)
 }
 
 // readsForwardedAddress reports whether an invented address could deceive the node. Otherwise, the node would only warn of a

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"sluice/authapi/requestlog"
+	"sluice/node/adminapi"
 )
 
 // refusedTrial returns a trial whose GET without a key has this record, with its extra requests.
@@ -53,6 +54,52 @@ func verdict(tr *trial, trusted ...string) string {
 
 func respond(r *request, status int, text string) {
 	r.Status, r.body = status, readBody(strings.NewReader(text))
+}
+
+func TestOtherHosts(t *testing.T) {
+	admitted := func(forwardAuth bool) []requestlog.ProbeRecord {
+		return []requestlog.ProbeRecord{{Admitted: true, ForwardAuth: forwardAuth, Route: "www"}}
+	}
+	for _, tt := range []struct {
+		name, body string
+		status     int
+		records    []requestlog.ProbeRecord
+		want       string
+	}{
+		{"the guarded page", "orders", 200, admitted(true), "open_to_other_host"},
+		{"the guarded page without a check", "orders", 200, nil, "open_to_other_host"},
+		{"another page", "home", 200, admitted(true), "cannot tell"},
+		{"another page's redirect", "", 302, admitted(true), "cannot tell"},
+		{"an empty page", "", 200, nil, "cannot tell"},
+		{"another upstream of the gateway", "home", 200, admitted(false), ""},
+		{"a refusal", "", 403, []requestlog.ProbeRecord{{Status: 403}}, ""},
+		{"a dropped connection", "", 0, nil, ""},
+		{"a limit at the same route", "", 429, []requestlog.ProbeRecord{{Status: 429, Route: "api"}}, ""},
+		{"a limit at another route", "", 429, []requestlog.ProbeRecord{{Status: 429, Route: "www"}}, incomplete},
+	} {
+		tr := refusedTrial(t, "http://api.example/orders", requestlog.ProbeRecord{Status: 401, Route: "api"})
+		tr.planOtherHosts()
+		respond(tr.keyed, 200, "orders")
+		respond(tr.otherHosts[0], tt.status, tt.body)
+		tr.otherHosts[0].Records = tt.records
+		findings, doubts := judgeOtherHosts([]*trial{tr})
+		if got := fmt.Sprint(findings, doubts); len(findings)+len(doubts) != min(len(tt.want), 1) || !strings.Contains(got, tt.want) {
+			t.Errorf("%s: got %s, want %q", tt.name, got, tt.want)
+		}
+	}
+}
+
+func TestOtherHosts_AreThoseWithARouteForThePath(t *testing.T) {
+	trials, err := plan([]*url.URL{{Scheme: "http", Host: "api.example:8000", Path: "/orders"}}, []adminapi.ProbeRoute{
+		{Name: "a", Host: "api.example", Path: "/"}, {Name: "b", Host: "www.example", Path: "/"}, {Name: "c", Host: "www.example", Path: "/orders"},
+		{Name: "d", Host: "*.shops.example", Path: "/"}, {Name: "e", Host: "docs.example", Path: "/manual"}, {Name: "f", Path: "/"},
+	}, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, want := strings.Join(trials[0].hosts, " "), "sluice-probe.invalid www.example sluice-probe.shops.example"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
 }
 
 // TestComparison crosses paths, pages for unknown paths, their lengths and their statuses, each with and without a hole.

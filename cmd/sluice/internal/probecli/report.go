@@ -34,11 +34,12 @@ func newReport(trials []*trial, trusted []string, gaps []adminapi.ProbeGaps) *re
 			sent.pathLost = lost
 		}
 		r.Requests = append(r.Requests, t.requests()...)
-		r.ExtraRequests = append(r.ExtraRequests, t.extras()...)
+		r.ExtraRequests = append(r.ExtraRequests, slices.Concat(t.extras(), t.otherHosts)...)
 	}
 	findings, doubts := judgeExtras(trials, trusted)
-	r.Findings = append(r.Findings, slices.Concat(findings, judge(r.Requests, gaps...))...)
-	r.Notes = append(doubts, notes(r.Requests)...)
+	hostFindings, hostDoubts := judgeOtherHosts(trials)
+	r.Findings = append(r.Findings, slices.Concat(findings, hostFindings, judge(r.Requests, gaps...))...)
+	r.Notes = slices.Concat(doubts, hostDoubts, notes(r.Requests))
 	return r
 }
 
@@ -54,7 +55,8 @@ func writeTable(w io.Writer, heading string, requests []*request) error {
 		for _, record := range sent.Records {
 			outcomes = append(outcomes, outcome(record))
 		}
-		rows = append(rows, []string{sent.URL, cmp.Or(string(sent.Variant), string(sent.Key)), status, strings.Join(outcomes, "; ")})
+		kind := strings.TrimSpace(cmp.Or(string(sent.Variant), string(sent.Key)) + " " + sent.Host)
+		rows = append(rows, []string{sent.URL, kind, status, strings.Join(outcomes, "; ")})
 	}
 	return shell.WriteRows(w, rows)
 }

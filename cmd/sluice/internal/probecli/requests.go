@@ -34,6 +34,7 @@ type request struct {
 	URL     string                   `json:"url"` // without the query, which may have a secret
 	Key     keyChoice                `json:"key"`
 	Variant variant                  `json:"variant,omitempty"` // only of an extra request
+	Host    string                   `json:"host,omitempty"`    // only if the header Host is not that of the URL
 	Status  int                      `json:"status,omitempty"`  // 0 if there was no response
 	Error   string                   `json:"error,omitempty"`   // why there was none
 	Records []requestlog.ProbeRecord `json:"records"`
@@ -59,6 +60,9 @@ type trial struct {
 
 	unmarked, belowIndex comparison
 	preflight, invented  *request
+
+	hosts      []string   // under which a client could ask for the URL
+	otherHosts []*request // for the first of hosts
 }
 
 // requests returns the requests that are judged by the nodes' records.
@@ -106,7 +110,7 @@ func plan(urls []*url.URL, routes []adminapi.ProbeRoute, withKey bool) ([]*trial
 		if i := slices.IndexFunc(matcher.Routes(), covers); i >= 0 {
 			t.credentials = routes[matcher.Routes()[i].Index].Credentials
 		}
-		next := &trial{keyless: newRequest(t, noKey, ""), wrong: newRequest(t, wrongKey, "")}
+		next := &trial{keyless: newRequest(t, noKey, ""), wrong: newRequest(t, wrongKey, ""), hosts: otherHostsOf(t.url, matcher)}
 		if withKey {
 			next.keyed = newRequest(t, givenKey, "")
 		}

@@ -19,8 +19,8 @@ import (
 
 const (
 	parallel = 4
-	// A trial has up to six marked requests after the first round. A node has room for two records of each.
-	trialsPerRound = requestlog.MaxProbeRecords / (6 * 2)
+	// After the first round, a trial has up to six marked requests, and then its other hosts. A node has room for two records of each.
+	trialsPerRound = requestlog.MaxProbeRecords / (max(6, maxOtherHosts) * 2)
 )
 
 // prober sends requests in rounds, because the records of the first round decide which extra requests follow.
@@ -55,16 +55,32 @@ func probe(ctx context.Context, admin *adminclient.Client, site *sender, urls []
 	if err != nil {
 		return nil, err
 	}
-	for some := range slices.Chunk(trials, trialsPerRound) {
-		if _, err := p.begin(ctx); err != nil {
-			return nil, err
-		}
-		p.sendRest(sending, some)
-		if err := p.end(ctx); err != nil {
-			return nil, err
-		}
+	if err := p.rounds(ctx, trials, func(some []*trial) { p.sendRest(sending, some) }); err != nil {
+		return nil, err
+	}
+	// Other hosts come last, because they can be many, and would use up the limit of the probe's address.
+	sendHosts := func(t *trial) {
+		t.planOtherHosts()
+		p.send(sending, t.otherHosts...)
+	}
+	if err := p.rounds(ctx, trials, func(some []*trial) { each(some, sendHosts) }); err != nil {
+		return nil, err
 	}
 	return newReport(trials, begun.TrustedProxies, p.gaps), nil
+}
+
+// rounds calls send in as many rounds as the nodes need to keep the records of all trials.
+func (p *prober) rounds(ctx context.Context, trials []*trial, send func(some []*trial)) error {
+	for some := range slices.Chunk(trials, trialsPerRound) {
+		if _, err := p.begin(ctx); err != nil {
+			return err
+		}
+		send(some)
+		if err := p.end(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // sendRest sends the requests that follow the first round. All spend the small limit of the probe's address. Those below /index.php

@@ -62,7 +62,7 @@ func (s *sender) send(ctx context.Context, r *request, marker string) {
 }
 
 func (s *sender) build(r *request, marker string) *http.Request {
-	out := &http.Request{Method: http.MethodGet, URL: new(*r.url), Header: http.Header{"User-Agent": {requestlog.ProbeParameter}}}
+	out := &http.Request{Method: http.MethodGet, URL: new(*r.url), Host: r.Host, Header: http.Header{"User-Agent": {requestlog.ProbeParameter}}}
 	if marker != "" {
 		out.URL.RawQuery = strings.TrimPrefix(r.url.RawQuery+"&"+marker, "&")
 	}
