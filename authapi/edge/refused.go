@@ -31,6 +31,10 @@ func (e *Edge) remember(c *Call, p *web.Problem) {
 				e.refused.Add(&note)
 			}
 		}
+		// A service's own address says nothing about the client that it describes.
+		if c.to.kind != kindOnBehalf && c.decision.RefusedByAddress() {
+			e.acceptor.NoteLimited(c.Header, &c.Client)
+		}
 	}
 	if g := c.checkResults.guarded; g != nil {
 		if g.user != nil && c.Principal.Method == credential.MethodAnonymous { // another caller must not learn who has the name

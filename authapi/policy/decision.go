@@ -134,6 +134,17 @@ func (d *Decision) At(i int) (name string, charge *limiter.Charge, outcome limit
 	return d.policies[i].Name, &d.charges[i], d.verdicts[i].Outcome
 }
 
+// RefusedByAddress reports whether a policy that counts by the client's address has refused the request.
+func (d *Decision) RefusedByAddress() bool {
+	for i, p := range d.policies[:d.n] {
+		basic := p.by == nil && d.payer == nil
+		if d.verdicts[i].Outcome == limiter.Refused && (basic || slices.Contains(p.by, ByAddress)) {
+			return true
+		}
+	}
+	return false
+}
+
 // add appends an enforced policy, and replaces the charge's cost with the policy's advance. Compile ensures that there
 // is capacity. Windows must be added before slots and balances.
 func (d *Decision) add(p *Limit, charge limiter.Charge) {

@@ -32,7 +32,9 @@ const (
 	pathlessStatus = "{nodes} refused forward-auth checks in the last ten minutes, because {cure}. The log names the sender"
 	notBalanced    = "; send no check through a load balancer, which removes its path"
 	upgradeLog     = "a request goes to the upstream without its Upgrade header"
-	renameCure     = "if your application needs this header, give it another name (docs/protect/gateway.md#prepare-your-application)"
+	siteCure       = "In the file of each proxy, write its application's host as the site, in sluice_site or X-Forwarded-Site. " +
+		"Aliases of that host need the same guards. Write $host there only if the application tells hosts apart (docs/protect/proxies.md#several-hosts)"
+	renameCure = "if your application needs this header, give it another name (docs/protect/gateway.md#prepare-your-application)"
 )
 
 // The warnings. Those about a route have its name as their subject.
@@ -79,10 +81,10 @@ var (
 		Cure: "if the balancer is yours, list it in trusted_proxies, set http.proxy_protocol = true, and restart the node",
 	})
 	WrongHeader = declare(Kind{
-		Code:   "wrong_forwarded_header",
-		Log:    "a trusted proxy names its clients only in a header that is ignored, so they all share its address",
-		Cure:   "Make the proxy send the header that forwarded_header names",
-		Status: "a trusted proxy named no client to {nodes} in the last ten minutes, so its clients share one address. The log names it. {cure}",
+		Code: "wrong_forwarded_header", Named: 3,
+		Log:    "a trusted proxy names no client in the header that forwarded_header names, so its clients all share its address",
+		Cure:   "Make the proxy send its client's address in the header that forwarded_header names, which is X-Forwarded-For by default",
+		Status: "a trusted proxy ({subjects}) named no client in the last ten minutes, so its clients share the limits of its address. {cure}",
 		Check:  "a trusted proxy does not send the header that forwarded_header names, so its clients share one address; the log names it",
 	})
 	LoopbackClient = declare(Kind{
@@ -117,6 +119,20 @@ var (
 			"straight to a node, or use X-Forwarded-Uri and X-Forwarded-Method at /api/v1/auth/verify" + notBalanced,
 	})
 	PathlessChecks = []*Kind{CheckUntrusted, CheckWithoutURI, CheckWithoutURL}
+
+	// The subjects of these two are the senders' addresses. The host that needs the protection follows each.
+	CheckWithoutSite = declare(Kind{
+		Code: "check_without_site", ofSettings: true, Named: 3, Cure: siteCure,
+		Log: "a forward-auth check names no site, so a client can choose weaker rules with its Host header",
+		Status: "forward-auth checks from {subjects} named no site in the last ten minutes, " +
+			"so a client can evade that host's guards with another Host header. {cure}",
+	})
+	SiteWithoutRoute = declare(Kind{
+		Code: "site_without_route", ofSettings: true, Named: 3, Cure: siteCure,
+		Log: "a forward-auth check names a site that has no route for its path, although the client's host has one",
+		Status: "forward-auth checks from {subjects} named a site without a route in the last ten minutes, " +
+			"so that site's name protects nothing. {cure}",
+	})
 
 	RefusedPreflight = declare(Kind{
 		Code: "preflight_refused", ofSettings: true,

@@ -9,6 +9,7 @@ package warning
 import (
 	"log/slog"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -41,6 +42,7 @@ type sightings map[string]*sighting
 var none = &sightings{}
 
 type sighting struct {
+	subject             string
 	seen, logged, holds atomic.Int64
 	detail              atomic.Value // a string
 }
@@ -81,6 +83,20 @@ func (r *Recorder) Report(k *Kind, subject string, fields func() []any) {
 	r.log.Warn(k.Log, attributes...)
 }
 
+// ReportAddress is Report with an address as the subject. It too allocates only for a new subject.
+func (r *Recorder) ReportAddress(k *Kind, address netip.Addr, fields func() []any) {
+	if r == nil {
+		return
+	}
+	var room [len("ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff")]byte
+	known := (*r.rows[k.index].subjects.Load())[string(address.AppendTo(room[:0]))]
+	if known == nil {
+		r.Report(k, address.String(), fields)
+		return
+	}
+	r.Report(k, known.subject, fields)
+}
+
 // note returns the subject's sighting, or nil if there is no room. A full row begins again after a minute, so that a flood of subjects
 // neither keeps others out, nor makes each request copy the map.
 func (w *row) note(subject string, now int64) *sighting {
@@ -96,9 +112,9 @@ func (w *row) note(subject string, now int64) *sighting {
 		}
 		next := maps.Clone(*last)
 		maps.DeleteFunc(next, func(_ string, s *sighting) bool { return full || !s.isOn(now) })
-		s = new(sighting)
+		s = &sighting{subject: strings.Clone(subject)}
 		s.seen.Store(now)
-		next[strings.Clone(subject)] = s
+		next[s.subject] = s
 		w.added.Store(now)
 		w.subjects.CompareAndSwap(last, &next)
 	}

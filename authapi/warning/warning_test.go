@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"net/netip"
 	"regexp"
 	"slices"
 	"strings"
@@ -133,6 +134,14 @@ func TestRecorder_NewSettingsEndOnlyTheirWarnings(t *testing.T) {
 	f.SettingsChanged()
 	if f.IsOn(warning.RefusedPreflight) || !f.IsOn(warning.OuterProxy) {
 		t.Error("want only the warning about the proxy")
+	}
+}
+
+func TestRecorder_AKnownAddressAllocatesNothing(t *testing.T) {
+	f, address := newFixture(), netip.MustParseAddr("2001:db80:1111:2222:3333:4444:5555:6666")
+	report := func() { f.ReportAddress(warning.WrongHeader, address, func() []any { return nil }) }
+	if got := testing.AllocsPerRun(10, report); got != 0 || !slices.Equal(f.Subjects(warning.WrongHeader), []string{address.String()}) {
+		t.Errorf("got %v allocations and the subjects %q", got, f.Subjects(warning.WrongHeader))
 	}
 }
 

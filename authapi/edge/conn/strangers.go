@@ -104,9 +104,25 @@ func (ac *Acceptor) noteLoopback(cl *Client, listGoesOn bool) {
 func (ac *Acceptor) noteWrongHeader(h *header.Request, proxy netip.Addr, ignored ...header.Kind) {
 	for _, kind := range ignored {
 		if h.Has(kind) {
-			ac.cfg.Warnings.Report(warning.WrongHeader, "", func() []any {
+			ac.cfg.Warnings.ReportAddress(warning.WrongHeader, proxy, func() []any {
 				return []any{"address", proxy.String(), "header", kind.String(), "setting", "forwarded_header"}
 			})
 		}
 	}
+}
+
+// NoteLimited is called if a limit by address has refused a request. It warns if that address is a trusted proxy's own. A proxy's health
+// checks name no client either, so only a refusal shows that clients suffer.
+func (ac *Acceptor) NoteLimited(h *header.Request, cl *Client) {
+	if !cl.Trusted || ac.HidingProxy(h, cl, false) != SilentProxy {
+		return
+	}
+	// A loopback address may be a developer's own curl: a proxy may have named it, and `sluice dev` trusts the whole loopback network.
+	isProxy := !cl.named && (ac.ListsProxy(cl.Addr) || h.Has(ac.ListHeader()))
+	if cl.Addr.IsLoopback() && !isProxy {
+		return
+	}
+	ac.cfg.Warnings.ReportAddress(warning.WrongHeader, cl.Addr, func() []any {
+		return []any{"address", cl.Addr.String(), "header", ac.ListHeader().String(), "setting", "forwarded_header"}
+	})
 }

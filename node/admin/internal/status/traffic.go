@@ -37,6 +37,8 @@ func (f findings) subjects(kind *warning.Kind) []string {
 		return f.RefusedPreflights
 	case kind == warning.OuterProxy && f.OuterProxies != nil:
 		return f.OuterProxies
+	case kind == warning.WrongHeader && slices.Equal(f.Warnings[kind.Code], []string{""}): // 0.14.0 names no address
+		return []string{"see the log"}
 	case kind == warning.MisdirectedCall && f.MisdirectedCalls, slices.ContainsFunc(f.ProxyMistakes, beginsCure):
 		return []string{""}
 	}
@@ -79,7 +81,7 @@ func (a *Inspector) NoteProxies(ctx context.Context, answer *explain.Answer) {
 		return slices.Contains(answer.MissingNodes, cmp.Or(names[m.ID], m.ID)) // the operator would wait for it again
 	})
 	replies := peer.AskAll(ctx, a.network.Client(), answering, pathFindings, struct{}{}, maxFindingsReply, a.serveFindings)
-	for _, kind := range []*warning.Kind{warning.UntrustedBalancer, warning.OuterProxy} {
+	for _, kind := range []*warning.Kind{warning.UntrustedBalancer, warning.OuterProxy, warning.WrongHeader} {
 		var addresses []string
 		for _, reply := range replies {
 			addresses = append(addresses, reply.Value.subjects(kind)...)
