@@ -40,6 +40,7 @@ func (s *Server) SetLive(cfg LiveConfig) error {
 	if err != nil {
 		return fmt.Errorf("configure api: %w", err)
 	}
+	next.CompareSites(s.cfg.RoutesDefaultAllow)
 	if cfg.RegistrationClosed != nil {
 		s.accounts.SetRegistrationClosed(*cfg.RegistrationClosed)
 	}

@@ -133,6 +133,15 @@ func TestRouteTemplates_AllocateNothing(t *testing.T) {
 	}
 }
 
+func TestSites_AllocateNothing(t *testing.T) {
+	const api, www = "the-api-of-a-shop-with-a-long-name.example.com", "www.example.com"
+	e := startSites(t, false, at(api, "/", anyKey), at(api, "/docs", anybody), at(www, "/", anybody))
+	for _, site := range []string{"", www, api, "*", "*.example.com", "api.example.*", "localhost"} {
+		wantNoAllocations(t, "the site "+site, apitest.NewHot(t, e.Server.Handler(), "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-Forwarded-Method: GET\r\n"+
+			"X-Forwarded-Uri: /docs\r\nX-Forwarded-Host: "+www+"\r\nX-Forwarded-Site: "+site+"\r\n\r\n"))
+	}
+}
+
 func TestVerify_AllocatesNothing(t *testing.T) {
 	for name, h := range hotRequests(t, nil) {
 		wantNoAllocations(t, name, h)

@@ -51,6 +51,7 @@ type forwardedRequest struct {
 	method            []byte
 	Host, Path, Query []byte
 	Scheme            []byte // empty if the dialect has no place for it
+	site              []byte // that the proxy serves; see route.Sites.Judge
 	names             *route.RequestNames
 	joined            bool // see route.Request.Joined
 	hasBody           bool // see route.Request.HasBody
@@ -67,9 +68,12 @@ func (d *describedRequest) read(in dialect, check *fasthttp.Request, h *header.R
 	switch {
 	case in == dialectDescribed:
 		d.forwardedRequest = newForwardedRequest(d.asked.Method, d.asked.Scheme, d.asked.Host, d.asked.Path)
-		d.hasBody = d.asked.HasBody
+		d.hasBody, d.site = d.asked.HasBody, []byte(d.asked.Site)
 	case trusted:
 		d.forwardedRequest = readForwarded(in, check, h)
+		if d.Given {
+			d.site = d.one(h, header.XForwardedSite)
+		}
 	}
 }
 
@@ -156,21 +160,28 @@ func (d *forwardedRequest) one(h *header.Request, kind header.Kind) []byte {
 	return nil
 }
 
-// Need finds what the described request needs. open and noPreflights are as in [route.Request].
-func (d *forwardedRequest) Need(set *policy.Set, client *header.Request, open, noPreflights bool) route.Requirement {
+// Need finds what the described request needs, and compares its host with the proxy's site. open and noPreflights are as in [route.Request].
+func (d *forwardedRequest) Need(set *policy.Set, client *header.Request, open, noPreflights bool) (n route.Requirement, site route.SiteVerdict) {
 	switch {
 	case d.twice != "":
-		return route.Requirement{Bad: route.Unclear("no_route", d.twice+" occurs more than once")}
+		return route.Requirement{Bad: route.Unclear("no_route", d.twice+" occurs more than once")}, site
 	case len(d.Path) == 0:
-		return route.Requirement{Bad: route.Unclear("no_route", d.names.Path+" names no path")}
+		return route.Requirement{Bad: route.Unclear("no_route", d.names.Path+" names no path")}, site
 	}
 	q := route.Request{Method: d.method, Host: d.Host, Path: d.Path, Query: d.Query, Client: client, Joined: d.joined, Open: open, Names: d.names}
 	q.HasBody, q.NoPreflights = d.hasBody, noPreflights
-	n := set.Match(&q)
-	if n.Bad == nil && n.Rule == nil {
-		n.Bad = errNoRoute(n.Route)
+	n = set.Match(&q)
+	if n.Bad != nil {
+		return n, site
 	}
-	return n
+	site = set.Sites().Judge(&q, &n, d.site)
+	switch {
+	case n.Rule == nil:
+		n.Bad = errNoRoute(n.Route)
+	case site.Evaded != nil:
+		n = route.Requirement{Bad: route.SiteMismatch(site.Evaded)}
+	}
+	return n, site
 }
 
 // errNoRoute returns the refusal of a request that no rule covers. r is its route, or nil.

@@ -144,7 +144,8 @@ func (c *Call) recordedNeed(r *requestlog.Record) (n route.Requirement, ok bool)
 	case byPath && r.HasWholePath():
 		d := newForwardedRequest(string(t.Method), "", r.Host, r.Path)
 		cfg := &c.edge.cfg.HTTP
-		return d.Need(c.Settings, c.Header, t.Via == requestlog.ViaForwardAuth && cfg.RoutesDefaultAllow, cfg.NoPreflights), true
+		n, _ = d.Need(c.Settings, c.Header, t.Via == requestlog.ViaForwardAuth && cfg.RoutesDefaultAllow, cfg.NoPreflights)
+		return n, true
 	case named != nil:
 		n = named.Requirement(t.Method)
 		if n.Rule == nil {
@@ -161,7 +162,7 @@ func (c *Call) flagTerms(code string) {
 	p, failed := c.Principal, c.checkResults.failedKey
 	deniedToken := p.KeyID != "" && p.TokenID != "" && c.checkResults.denial != nil // it may have fewer scopes than its key
 	switch {
-	case p.Foreign != nil, deniedToken, code == "csrf_failed", code == "malformed_request":
+	case p.Foreign != nil, deniedToken, code == "csrf_failed", code == "malformed_request", code == "site_mismatch":
 		c.record.entry.Terms.AddFlags(requestlog.Incomplete)
 	case failed != nil && failed.Why == cluster.WhyReplaced:
 		c.record.entry.Terms.AddFlags(requestlog.ReplacedSecret)

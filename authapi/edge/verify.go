@@ -32,13 +32,15 @@ func (e *Edge) readCheck(c *Call) {
 	c.described.read(c.to.route.verify, &c.HTTP.Request, c.Header, c.Client.Trusted)
 	d := &c.described.forwardedRequest
 	var n route.Requirement // without a description, the check is of the credential and the query alone
+	var site route.SiteVerdict
 	switch {
 	case e.lacksPath(c, d):
 		n.Bad = e.refusePathless(c)
 	case d.Given:
-		n = d.Need(c.Settings, c.Header, e.cfg.HTTP.RoutesDefaultAllow, e.cfg.HTTP.NoPreflights)
+		n, site = d.Need(c.Settings, c.Header, e.cfg.HTTP.RoutesDefaultAllow, e.cfg.HTTP.NoPreflights)
 	}
 	c.to.enterDescribed(n)
+	c.noteSite(site)
 }
 
 func (e *Edge) decideCheck(c *Call) error {

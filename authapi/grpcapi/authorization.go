@@ -2,6 +2,7 @@ package grpcapi
 
 import (
 	"context"
+	"net"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 	rpcstatus "google.golang.org/genproto/googleapis/rpc/status"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"sluice/authapi"
@@ -30,6 +32,7 @@ const (
 	extensionScope     = "scope"     // several, separated by spaces
 	extensionAnonymous = "anonymous" // "deny"
 	extensionCost      = "cost"
+	extensionSite      = "sluice_site" // as the header X-Forwarded-Site
 )
 
 // Check implements the service.
@@ -38,7 +41,7 @@ func (a *authorization) Check(ctx context.Context, req *authv3.CheckRequest) (*a
 	if err != nil {
 		return nil, err
 	}
-	d.Done = ctx.Done()
+	d.Done, d.Proxy = ctx.Done(), peerAddress(ctx)
 	answer := a.server.api.CheckDescribed(d)
 	switch {
 	case answer.Status == http.StatusOK:
@@ -56,6 +59,16 @@ func (a *authorization) Check(ctx context.Context, req *authv3.CheckRequest) (*a
 		return nil, status.Error(codes.Unavailable, "this node cannot decide now; nothing was spent")
 	}
 	return denied(answer), nil
+}
+
+// peerAddress returns the address of a call's sender, or the zero address if it has none.
+func peerAddress(ctx context.Context) netip.Addr {
+	sender, ok := peer.FromContext(ctx)
+	if !ok {
+		return netip.Addr{}
+	}
+	tcp, _ := sender.Addr.(*net.TCPAddr)
+	return tcp.AddrPort().Addr().Unmap()
 }
 
 func isAuthorization(h authapi.HeaderPair) bool { return h.Name == "Authorization" }
@@ -93,7 +106,7 @@ func (a *authorization) descriptionOf(from *authv3.AttributeContext) (*authapi.D
 		}
 	}
 	extensions := from.GetContextExtensions()
-	d.Scopes = strings.Fields(extensions[extensionScope])
+	d.Scopes, d.Site = strings.Fields(extensions[extensionScope]), extensions[extensionSite]
 	switch text := extensions[extensionAnonymous]; text {
 	case "", "allow":
 	case "deny":

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"sluice/authapi"
+	"sluice/authapi/warning"
 	"sluice/limiter"
 )
 
@@ -467,6 +468,27 @@ func TestCheck_ContextExtensions(t *testing.T) {
 		ask.extensions = extensions
 		_, err := authv3.NewAuthorizationClient(s.conn).Check(within(t), ask.request())
 		wantCode(t, err, codes.InvalidArgument, "context_extensions."+strings.Fields(name)[0])
+	}
+}
+
+func TestCheck_Site(t *testing.T) {
+	t.Parallel()
+	s := newService(t, func(c *authapi.Config) {
+		routed(c)
+		c.Routes = append(c.Routes, authapi.Route{Host: "www.example.com", PathPrefix: "/", Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}}})
+	})
+	for site, want := range map[string]codes.Code{"admin.example.com": codes.PermissionDenied, "*": codes.PermissionDenied, "www.example.com": codes.OK, "": codes.OK} {
+		// Only the operator's extension counts.
+		ask := asked{
+			method: "GET", host: "www.example.com", path: "/",
+			headers: map[string]string{"x-forwarded-site": "www.example.com"}, extensions: map[string]string{"sluice_site": site},
+		}
+		if got := codes.Code(s.authorize(ask).GetStatus().GetCode()); got != want {
+			t.Errorf("at the site %q: got %s, want %s", site, got, want)
+		}
+	}
+	if got := s.api.Warnings().Subjects(warning.CheckWithoutSite); !slices.Equal(got, []string{"127.0.0.1"}) {
+		t.Errorf("the warning names %q, want Envoy's address", got)
 	}
 }
 

@@ -102,6 +102,7 @@ func newBypassSearch(set *Set) *bypassSearch {
 		}
 	}
 	s.methods = slices.Concat(usualMethods, []string{http.MethodHead, http.MethodOptions})
+	s.routes[0].byMethod = map[string]*toll{} // for requests without a route
 	var named []string
 	for _, r := range set.Routes() {
 		at := &s.routes[r.Slot()]

@@ -63,6 +63,7 @@ type Set struct {
 	seq       uint64 // see Seq
 	policies  policies
 	matcher   *route.Matcher
+	sites     *route.Sites // see CompareSites
 	decisions *decisions
 	shadows   *shadowSet
 	advances  *runningAdvances // all Sets of a server share them

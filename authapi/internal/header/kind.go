@@ -41,6 +41,7 @@ const (
 	XForwardedMethod
 	XForwardedProto
 	XForwardedRetry
+	XForwardedSite
 	XForwardedURI
 	XOriginalMethod
 	XOriginalURI
@@ -84,6 +85,7 @@ var names = [kinds]string{
 	XForwardedMethod:            "X-Forwarded-Method",
 	XForwardedProto:             "X-Forwarded-Proto",
 	XForwardedRetry:             "X-Forwarded-Retry",
+	XForwardedSite:              "X-Forwarded-Site",
 	XForwardedURI:               "X-Forwarded-Uri",
 	XOriginalMethod:             "X-Original-Method",
 	XOriginalURI:                "X-Original-Uri",

@@ -58,10 +58,11 @@ func (m *Matcher) Reaches(payment func(*CompiledRoute) string) iter.Seq[Reach] {
 }
 
 type search struct {
-	routes []*searched // in the order of trying
-	byHost bool
-	filler segment   // a segment that no route has
-	buffer []segment // of sample
+	routes    []*searched // in the order of trying
+	byHost    bool
+	filler    segment   // a segment that no route has
+	otherHost []byte    // a host that no route names
+	buffer    []segment // of sample
 }
 
 // searched is a route with what the search knows about it.
@@ -123,12 +124,13 @@ func newSampler(routes []*CompiledRoute) *search {
 	}
 	s.filler = newSegment(unused("x", func(text string) bool { return usedSegments[newSegment(text).folded] }))
 	otherDomain := unused("example", func(domain string) bool { return usedHosts["other."+domain] || usedHosts[wildcard+domain] })
+	s.otherHost = []byte("other." + otherDomain)
 	for _, r := range s.routes {
 		r.sampleHost = []byte(r.host)
 		if domain, isWildcard := CutWildcard(r.host); isWildcard {
 			r.sampleHost = []byte(unused("other", func(label string) bool { return usedHosts[label+"."+domain] }) + "." + domain)
 		} else if r.host == "" {
-			r.sampleHost = []byte("other." + otherDomain)
+			r.sampleHost = s.otherHost
 		}
 	}
 	return s

@@ -27,12 +27,6 @@ func ownHost(apiHosts []string, host, path string) bool {
 
 // Findings says what in valid routes may surprise.
 func Findings(list []Entry, apiHosts []string) (found []finding.Finding) {
-	byHost := slices.IndexFunc(list, func(r Entry) bool { return r.Host != "" })
-	if byHost >= 0 && UsesForwardAuth(list) {
-		key := Key(byHost) + ".host"
-		found = append(found, finding.New(key, key+": rules differ by host, so a proxy that asks Sluice has to name the host that it uses itself, "+
-			"as nginx does with $host and not with $http_host", "docs/protect/proxies.md"))
-	}
 	for i, r := range list {
 		key := Key(i)
 		if slices.ContainsFunc(r.Credentials, func(place string) bool { return strings.HasPrefix(place, "query:") }) {

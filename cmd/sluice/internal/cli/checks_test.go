@@ -79,6 +79,11 @@ var checkSamples = map[string]checkSample{
 		says: "(/console) is off", before: []string{}, live: strings.Replace(sampleRoute, "['*']", "['*'], anonymous = true", 1),
 	},
 	"a host has no certificate": {says: "no certificate covers auth.example.com", file: sampleACME + "public_url = 'https://auth.example.com'"},
+	"a client can choose weaker rules by its host": {
+		says: "GET www.example/ passes through www, without the credential that api requires",
+		live: "[[routes]]\nname = 'api'\nhost = 'api.example'\npath = '/'\nrules = [{ methods = ['*'] }]\n" +
+			"[[routes]]\nname = 'www'\nhost = 'www.example'\npath = '/'\nrules = [{ methods = ['*'], anonymous = true }]\n",
+	},
 	"a route leads around a guard": {
 		says: "reaches your application through app, without the scopes of",
 		live: sampleRoute + "[[routes]]\npath = '/'\nrules = [{ methods = ['*'], scopes = ['admin:write'] }]\n",
