@@ -97,9 +97,12 @@ static_resources:
                           retry_on: connect-failure,reset,gateway-error
                           num_retries: 7 # Envoy may choose the same node again, until the health check has found it
                           retry_back_off: { base_interval: 0.025s, max_interval: 2s }
-                        # The time for one try. This retry_policy has no field for it, and would take max_interval.
                         authorization_request:
-                          headers_to_add: [{ key: x-envoy-upstream-rq-per-try-timeout-ms, value: "2000" }]
+                          headers_to_add:
+                            # The time for one try. This retry_policy has no field for it, and would take max_interval.
+                            - { key: x-envoy-upstream-rq-per-try-timeout-ms, value: "2000" }
+                            # Every host comes to the application. If your routes differ by host, write its host in place of *.
+                            - { key: x-forwarded-site, value: "*" } # vital: or the client chooses another site's rules
                         authorization_response:
                           # Take the place of the client's own.
                           allowed_upstream_headers:

@@ -82,6 +82,10 @@ core.register_action("sluice", { "http-req" }, function(txn)
     ["x-forwarded-proto"] = all(client, "x-forwarded-proto"),
     ["x-request-id"] = all(client, "x-request-id"),
   }
+  local site = txn:get_var("txn.sluice_site") -- vital
+  if site then -- vital
+    headers["x-forwarded-site"] = { site } -- vital
+  end
   for _, name in ipairs(decisive) do -- vital
     if client[name] then -- vital
       headers[name] = all(client, name) -- vital

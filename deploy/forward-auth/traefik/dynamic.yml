@@ -6,6 +6,7 @@ http:
       entryPoints: ["web"]
       rule: "PathPrefix(`/`)" # write Host(`…`) here if the entry point has other sites
       priority: 1000000 # vital: or any router with a longer rule is open
+      middlewares: ["sluice-site"] # vital: or the client chooses another site's rules
     # Where OAuth and MCP clients learn where to sign in. Remove this if the application serves these documents itself.
     metadata:
       parentRefs: ["site"]
@@ -46,6 +47,11 @@ http:
       service: sluice
 
   middlewares:
+    # Every host comes to the router "site". If your routes differ by host, write its host in place of *.
+    sluice-site:
+      headers:
+        customRequestHeaders:
+          X-Forwarded-Site: "*" # vital
     sluice:
       forwardAuth:
         # With the query, a node refuses a check that has lost its path at a load balancer.
@@ -54,6 +60,7 @@ http:
         trustForwardHeader: false
         # What a check is decided by. Nothing else of the client's goes along. The last three override the method in some applications.
         authRequestHeaders:
+          - X-Forwarded-Site # vital
           - Authorization
           - X-Api-Key
           - Sec-WebSocket-Protocol
@@ -80,6 +87,7 @@ http:
         customRequestHeaders:
           X-Api-Key: ""
           Forwarded: ""
+          X-Forwarded-Site: ""
           X-Original-Method: ""
           X-Original-Url: "" # some frameworks take these two for the path
           X-Rewrite-Url: ""

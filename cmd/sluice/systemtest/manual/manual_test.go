@@ -36,6 +36,7 @@ var claims = []claim{
 	{"docs/protect/other-proxies.md", "diff", "cmd/sluice/systemtest/proxies/forwardauth_https_test.go", 4},
 	{"docs/protect/proxies.md", "nginx", "cmd/sluice/systemtest/manual/nginx_test.go", 1},
 	{"docs/protect/proxies.md", "caddyfile", "cmd/sluice/systemtest/manual/nginx_test.go", 1},
+	{"docs/protect/nginx.md", "nginx", "cmd/sluice/systemtest/proxies/forwardauth_recipes_test.go", 2},
 	{"docs/protect/nginx.md", "yaml", "cmd/sluice/systemtest/proxies/forwardauth_hosts_test.go", 1},
 	{"docs/reference/forward-auth.md", "haproxy", "cmd/sluice/systemtest/proxies/balancers_test.go", 1},
 	{"docs/operate/https.md", "sh", "deploy/check/systemd", 1},

@@ -76,7 +76,9 @@ func TestForwardAuth_Caching_Long(t *testing.T) {
 							want = append(want, "private")
 						}
 						res, _, _ := f.Get(t, f.Client, r)
-						lines, vary := res.Header.Values("Cache-Control"), directives(res.Header.Values("Vary"))
+						// Some caches read only the last line of Vary.
+						lines, varyLines := res.Header.Values("Cache-Control"), res.Header.Values("Vary")
+						vary := slices.Sorted(slices.Values(directives(varyLines[max(len(varyLines)-1, 0):])))
 						if res.Status != status || !slices.Equal(directives(lines), want) || slices.Contains(lines, "") || !slices.Equal(vary, wantVary) {
 							t.Errorf("%s, version %s, with a credential %t: got %d with %q and Vary %q, want %d with %q and %q",
 								path, version, identified, res.Status, lines, vary, status, want, wantVary)
@@ -113,33 +115,6 @@ func TestForwardAuth_RefusalsVary_Long(t *testing.T) {
 						t.Errorf("a %d has Vary %q, want %s in it", status, got, want)
 					}
 				}
-			}
-		})
-	}
-}
-
-// TestForwardAuth_NginxCache_Long turns on nginx's own cache for a whole server, with the line that the checklist gives.
-func TestForwardAuth_NginxCache_Long(t *testing.T) {
-	longtest.Skip(t)
-	t.Parallel()
-	const advice = "proxy_no_cache $sluice_private;"
-	if !strings.Contains(harness.RepositoryFile(t, "docs/protect/nginx.md"), advice) {
-		t.Fatalf("the guide lacks %q", advice)
-	}
-	p := startProtectedNode(t)
-	p.App.Address = startCacheable(t)
-	for name, text := range nginxFiles(t, "proxy_cache pages; proxy_cache_key $request_uri; "+advice+"\n") {
-		t.Run(name, func(t *testing.T) {
-			text = strings.Replace(text, "http {", "http { proxy_cache_path /tmp/sluice-nginx/pages keys_zone=pages:1m;", 1)
-			c := startCounted(t, p, "nginx.conf", text, false)
-			for _, key := range []harness.APIKey{p.Reader, p.Writer} {
-				if res, _, _ := c.once(t, "/app?say=max-age%3D60", key.Secret); string(res.Body) != key.ID {
-					t.Errorf("%s got %v", key.ID, res)
-				}
-			}
-			c.once(t, "/open?say=max-age%3D60", "")
-			if res, _, _ := c.once(t, "/open?say=max-age%3D60", p.Revoked.Secret); res.Status != http.StatusUnauthorized {
-				t.Errorf("a revoked key at a cached page: got %v", res)
 			}
 		})
 	}

@@ -20,7 +20,6 @@ import (
 func TestForwardAuth_TwoHosts_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	program := harness.NeedProgram(t, "nginx")
 	line := regexp.MustCompile(`proxy_set_header X-Original-URL \$[^;]+;`).FindString(harness.RepositoryFile(t, "docs/reference/forward-auth.md"))
 	snippet := regexp.MustCompile("(?s)server-snippet: \\|\n(.*?)```").FindStringSubmatch(harness.RepositoryFile(t, "docs/protect/nginx.md"))
 	if line == "" || snippet == nil {
@@ -32,21 +31,7 @@ func TestForwardAuth_TwoHosts_Long(t *testing.T) {
 		{"ingress-nginx", "proxy_set_header X-Original-URL $scheme://$http_host$request_uri;", snippet[1]},
 	} {
 		t.Run(site.name, func(t *testing.T) {
-			dir := t.TempDir()
-			url := harness.RunProxy(t, harness.ProxyConfig{Example: "nginx.conf", Nodes: p.Cluster.URLs, Text: fmt.Sprintf(`events {}
-pid %[1]s/pid;
-http {
-  access_log off; client_body_temp_path %[1]s; proxy_temp_path %[1]s; fastcgi_temp_path %[1]s; uwsgi_temp_path %[1]s; scgi_temp_path %[1]s;
-  server {
-    listen 127.0.0.1:8000;
-    %[4]s
-    location / { auth_request /_check; proxy_pass http://%[2]s; }
-    location = /_check {
-      internal; proxy_pass http://127.0.0.1:8080/api/v1/auth/verify/nginx; proxy_pass_request_body off; proxy_set_header Content-Length "";
-      proxy_set_header X-Original-Method $request_method; %[3]s
-    }
-  }
-}`, dir, p.App.Address, site.line, site.server)}, harness.NginxCommand(program))
+			url := startOriginalURLSite(t, p, site.line, site.server)
 			p.Started(t, "nginx", url)
 			for _, r := range []struct {
 				target, host string
@@ -63,6 +48,28 @@ http {
 			}
 		})
 	}
+}
+
+// startOriginalURLSite runs nginx with a check at /verify/nginx, as ingress-nginx has it, and with further lines in two places.
+func startOriginalURLSite(t *testing.T, p *harness.Protected, inCheck, inServer string) string {
+	t.Helper()
+	dir := t.TempDir()
+	url := harness.RunProxy(t, harness.ProxyConfig{Example: "nginx.conf", Nodes: p.Cluster.URLs, Text: fmt.Sprintf(`events {}
+pid %[1]s/pid;
+http {
+  access_log off; client_body_temp_path %[1]s; proxy_temp_path %[1]s; fastcgi_temp_path %[1]s; uwsgi_temp_path %[1]s; scgi_temp_path %[1]s;
+  server {
+    listen 127.0.0.1:8000;
+    %[4]s
+    location / { auth_request /_check; proxy_pass http://%[2]s; }
+    location = /_check {
+      internal; proxy_pass http://127.0.0.1:8080/api/v1/auth/verify/nginx; proxy_pass_request_body off; proxy_set_header Content-Length "";
+      proxy_set_header X-Original-Method $request_method; %[3]s
+    }
+  }
+}`, dir, p.App.Address, inCheck, inServer)}, harness.NginxCommand(harness.NeedProgram(t, "nginx")))
+	harness.WaitListening(t, url)
+	return url
 }
 
 // statusOf sends a request as it is written.

@@ -30,10 +30,9 @@ func TestForwardAuth_HTTPS_Long(t *testing.T) {
 		"api.example.com {", "https://127.0.0.1:8000 {\nbind 127.0.0.1", "api.example.com", "127.0.0.1",
 		"admin off", "admin off\nauto_https off\nskip_install_trust", // no port 80, and no authority
 	)
-	nginx, others := harness.ReadPage(t, "docs/protect/nginx.md").Blocks("diff")[2], harness.ReadPage(t, "docs/protect/other-proxies.md").Blocks("diff")
-	for proxy, diff := range map[*siteProxy]harness.Fence{nginxSite: nginx, nginxWhole: nginx, caddySite: others[0], haproxySite: others[2], traefikSite: others[3]} {
+	for _, proxy := range allSiteProxies {
 		t.Run(proxy.name, func(t *testing.T) {
-			s := site{proxy: proxy, files: harness.TodaysFiles, edit: func(text string) string { return onLoopback.Replace(withDiff(t, text, diff)) }}
+			s := site{proxy: proxy, files: harness.TodaysFiles, edit: func(text string) string { return onLoopback.Replace(withDiff(t, text, httpsDiff(t, proxy))) }}
 			url := strings.Replace(s.listen(t, p), "http:", "https:", 1)
 			for _, version := range []int{1, 2} {
 				// Without keep-alive, no request meets a connection that the proxy closes after a refusal.
@@ -47,6 +46,13 @@ func TestForwardAuth_HTTPS_Long(t *testing.T) {
 			}
 		})
 	}
+}
+
+// httpsDiff returns the guides' lines that give a proxy HTTPS.
+func httpsDiff(t *testing.T, proxy *siteProxy) harness.Fence {
+	t.Helper()
+	nginx, others := harness.ReadPage(t, "docs/protect/nginx.md").Blocks("diff")[2], harness.ReadPage(t, "docs/protect/other-proxies.md").Blocks("diff")
+	return map[*siteProxy]harness.Fence{nginxSite: nginx, nginxWhole: nginx, caddySite: others[0], haproxySite: others[2], traefikSite: others[3]}[proxy]
 }
 
 // tlsFront is a client of a site with HTTPS.

@@ -120,6 +120,8 @@ type site struct {
 	writtenFor harness.ShippedFiles
 	// edit changes the finished text, unless it is nil.
 	edit func(text string) string
+	// replace has pairs of old and new texts, for all files.
+	replace []string
 }
 
 func (s site) String() string {
@@ -194,7 +196,7 @@ func (s site) listen(t *testing.T, p *harness.Protected) string {
 	}
 	c := harness.ProxyConfig{
 		Example: "site.conf", Texts: map[string]string{}, Nodes: slices.Repeat(p.Cluster.URLs, 3)[:3],
-		Replace: []string{"127.0.0.1:9000", p.App.Address}, Ports: []string{"127.0.0.1:8001"},
+		Replace: append([]string{"127.0.0.1:9000", p.App.Address}, s.replace...), Ports: []string{"127.0.0.1:8001"},
 	}
 	if s.proxy.file != "" {
 		c.Example = s.proxy.file

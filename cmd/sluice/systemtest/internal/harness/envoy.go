@@ -113,7 +113,10 @@ type envoyBootstrap struct {
 								AllowedHeaders   envoyMatchers `yaml:"allowed_headers"`
 								HTTPService      struct {
 									PathPrefix string `yaml:"path_prefix"`
-									Response   struct {
+									Request    struct {
+										Add []struct{ Key, Value string } `yaml:"headers_to_add"`
+									} `yaml:"authorization_request"`
+									Response struct {
 										Upstream envoyMatchers `yaml:"allowed_upstream_headers"`
 										Success  envoyMatchers `yaml:"allowed_client_headers_on_success"`
 									} `yaml:"authorization_response"`
@@ -174,6 +177,9 @@ func startAuthEnvoy(t *testing.T, p *Protected, _ bool) string {
 			if name == "Authorization" || filter.AllowedHeaders.match(name) {
 				check.Header[name] = lines
 			}
+		}
+		for _, added := range filter.HTTPService.Request.Add {
+			check.Header.Set(added.Key, added.Value)
 		}
 		check.Header.Set("User-Agent", "")
 		// Its HTTP client adds the address that Envoy itself has.
