@@ -36,7 +36,7 @@ type Config struct {
 	// MayReset reports whether a client may reset a bucket. The cluster can remember only a limited number of resets. nil:
 	// always.
 	MayReset func(limiter.BucketID) bool
-	// Started is closed when the node begins to serve. Until then a request waits for up to two seconds. nil: no waiting.
+	// Started is closed when the node begins to serve. Until then a request waits, as it does for an election. nil: no waiting.
 	Started <-chan struct{}
 	// Unavailable reports whether the node refuses all requests except health probes. It must be wait-free. nil: never.
 	Unavailable func() bool

@@ -11,7 +11,7 @@ import (
 )
 
 // held is how long a request waits for the start at most.
-const held = 2 * time.Second
+const held = 1500 * time.Millisecond
 
 // Requests that come straight to a node that was just started wait until it can answer them. Probes do not.
 func TestStart_HoldsRequests(t *testing.T) {

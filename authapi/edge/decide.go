@@ -33,7 +33,7 @@ func (c *Call) decide() *policy.Decision {
 	}
 	c.statedCost.addTo(&r)
 	if c.wait != nil {
-		r.MaxWait = c.wait.Left()
+		r.MaxWait = max(c.wait.Left(), 1) // 0 would mean the whole wait
 	}
 	if need.Rule != nil && r.Route != nil {
 		r.Readings = need.Rule.Readings

@@ -139,13 +139,13 @@ func (e *Edge) CheckDescribed(d *Description) Answer {
 
 // handleDescribed is handle for a described request. Its results are for the fields of Answer with their names.
 func (e *Edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) (places *route.Places, scheme bool) {
-	err := e.AwaitStart()
 	c := e.beginCall(ctx)
 	defer c.finish()
 	c.id.generate()
 	c.id.takeFromProxy([]byte(d.RequestID))
 	c.Client = e.acceptor.Client(ctx, c.Header)
 	c.described.asked = d
+	err := c.awaitStart(KindCheck)
 	if err == nil {
 		err = c.judge((*Edge).verifyDescribed)
 	}

@@ -6,11 +6,9 @@ import (
 
 	"sluice/authapi/edge/conn"
 	"sluice/authapi/internal/header"
+	"sluice/authapi/internal/waiting"
 	"sluice/raftfsm/state"
 )
-
-// startTimeout is how long a request waits for a node that was just started. An election takes about as long.
-const startTimeout = 2 * time.Second
 
 // hasStarted reports whether the node has begun to serve. It does not block.
 func (e *Edge) hasStarted() bool { return e.cfg.Started == nil || isClosed(e.cfg.Started) }
@@ -43,14 +41,11 @@ func (e *Edge) unavailable() bool {
 	return e.conns.Stopped() || e.cfg.Unavailable != nil && e.cfg.Unavailable()
 }
 
-// AwaitStart waits until the node begins to serve, for two seconds at most. If the node then refuses all requests, it returns
-// state.ErrUnavailable.
+// AwaitStart waits until the node begins to serve, for as long as a check may wait. If the node then refuses all requests, it returns
+// state.ErrUnavailable. It is for calls over gRPC, because a request over HTTP has waited before its handler runs.
 func (e *Edge) AwaitStart() error {
 	if !e.hasStarted() {
-		select {
-		case <-e.cfg.Started:
-		case <-time.After(startTimeout):
-		}
+		e.room.AwaitStart(waiting.NewRequest(waiting.Brief, 0, "", nil), e.cfg.Started)
 	}
 	if e.unavailable() {
 		return state.ErrUnavailable
@@ -58,17 +53,34 @@ func (e *Edge) AwaitStart() error {
 	return nil
 }
 
-// holdUntilStart calls AwaitStart unless the request is a health probe. Then it reads the time and the settings again.
+// holdUntilStart calls awaitStart unless the request is a health probe.
 func (e *Edge) holdUntilStart(c *Call) error {
-	serving := e.hasStarted() && !e.unavailable()
-	if serving || e.isProbe(c) {
+	if e.hasStarted() && !e.unavailable() {
 		return nil
 	}
-	err := e.AwaitStart()
+	to := e.classify(c.arrival())
+	if to.isProbe() {
+		return nil
+	}
+	err := c.awaitStart(to.kind)
 	c.response.closeAfter = c.response.closeAfter || e.conns.Stopped()
-	c.readClockAgain()
-	c.use(e.routing.Load())
 	return err
+}
+
+// awaitStart is [Edge.AwaitStart] for a request of the given kind, whose later waits get what is left of its bound. After a wait, it
+// reads the time and the settings again.
+func (c *Call) awaitStart(kind Kind) error {
+	e := c.edge
+	if !e.hasStarted() {
+		c.wait = c.newWaitAs(kind)
+		e.room.AwaitStart(c.wait, e.cfg.Started)
+		c.readClockAgain()
+	}
+	c.use(e.routing.Load()) // The node may have started since the call was made.
+	if e.unavailable() {
+		return state.ErrUnavailable
+	}
+	return nil
 }
 
 // isProbe reports whether a request that has not been classified yet is a health probe.

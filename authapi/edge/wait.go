@@ -55,9 +55,12 @@ func (c *Call) await(failure error) error {
 }
 
 // newWait begins the wait of a request whose first attempt has failed.
-func (c *Call) newWait() *waiting.Request {
+func (c *Call) newWait() *waiting.Request { return c.newWaitAs(c.to.kind) }
+
+// newWaitAs begins the wait of a request of the given kind.
+func (c *Call) newWaitAs(kind Kind) *waiting.Request {
 	bound := waiting.Brief
-	if c.to.kind == KindGateway {
+	if kind == KindGateway {
 		bound = waiting.Longest
 	}
 	client := c.Settings.AddressKey(c.Client.Addr, new([16]byte))
@@ -117,9 +120,8 @@ func (c *Call) Retry(attempt func() error) error {
 	return c.edge.retry(attempt, c.newWait)
 }
 
-// Retry is [Call.Retry] for a call over gRPC. done is closed when the client leaves, and may be nil.
-func (e *Edge) Retry(done <-chan struct{}, attempt func() error) error {
-	began := e.clock()
+// Retry is [Call.Retry] for a call over gRPC that came at the time began. done is closed when the client leaves, and may be nil.
+func (e *Edge) Retry(began time.Time, done <-chan struct{}, attempt func() error) error {
 	return e.retry(attempt, func() *waiting.Request {
 		return waiting.NewRequest(waiting.Brief, e.clock().Sub(began), "", func() bool { return isClosed(done) })
 	})

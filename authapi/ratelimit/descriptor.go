@@ -71,7 +71,7 @@ func (s *Service) LimitDescriptorsContext(ctx context.Context, domain string, li
 	if err := s.edge.AwaitStart(); err != nil {
 		return nil, false, err
 	}
-	err = s.edge.Retry(ctx.Done(), func() (err error) {
+	err = s.edge.Retry(began, ctx.Done(), func() (err error) {
 		statuses, over, err = s.decideDescriptors(domain, list)
 		return err
 	})

@@ -187,8 +187,12 @@ func (s *Service) getRateLimits(ctx context.Context, c *edge.Call, of policy.Ten
 	if n > MaxGubernatorRequests {
 		return nil, ErrGubernator
 	}
-	if err := s.edge.AwaitStart(); err != nil {
-		return nil, err
+	var began time.Time
+	if c == nil {
+		began = s.clock()
+		if err := s.edge.AwaitStart(); err != nil {
+			return nil, err
+		}
 	}
 	b.reset(n)
 	out, list := &b.out, b.list
@@ -219,7 +223,7 @@ func (s *Service) getRateLimits(ctx context.Context, c *edge.Call, of policy.Ten
 	if c != nil {
 		err = c.Retry(take)
 	} else {
-		err = s.edge.Retry(ctx.Done(), take)
+		err = s.edge.Retry(began, ctx.Done(), take)
 	}
 	if err != nil {
 		return nil, err

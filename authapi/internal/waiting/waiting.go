@@ -194,6 +194,18 @@ func (r *Room) Wait(q *Request, failure error) error {
 	}
 }
 
+// AwaitStart waits until started is closed, within the same bounds as Wait. The time counts towards the request's bound.
+func (r *Room) AwaitStart(q *Request, started <-chan struct{}) {
+	defer q.countTime()
+	for ; q.Left() > 0 && r.isOpen(); q.countTime() {
+		select {
+		case <-started:
+			return
+		case <-time.After(min(checkEvery, q.Left())):
+		}
+	}
+}
+
 // check returns the error with which a request stops waiting, or nil.
 func (r *Room) check(q *Request, failure error) error {
 	q.countTime()
