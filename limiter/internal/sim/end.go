@@ -218,6 +218,8 @@ func pourInto(s *Sim, b int, rl rule.Rule) {
 // records (I5).
 func forget(s *Sim) {
 	// A real node gossips and sweeps all the time. The first sweep after a hand-back empties a token bucket, which must then refill.
+	pause := longest(s)*slowdown(s) + 10_000
+	s.HorizonAt(s.Now + 3*pause + 200_000) // Beyond the horizon, a token bucket does not refill, and so is never freed.
 	for range 3 {
 		for _, n := range s.Nodes {
 			if n.Up {
@@ -228,7 +230,7 @@ func forget(s *Sim) {
 				}
 			}
 		}
-		s.Advance(longest(s)*slowdown(s) + 10_000)
+		s.Advance(pause)
 	}
 	for _, n := range s.Nodes {
 		if !n.Up {

@@ -173,3 +173,13 @@ func TestLedger_RemainingOfALateDecision(t *testing.T) {
 		t.Error(failure)
 	}
 }
+
+// In these schedules, a token bucket is still in memory when the horizon of the faults has passed.
+func TestLedger_FreesBucketsLongAfterTheFaults(t *testing.T) {
+	t.Parallel()
+	for _, seed := range []uint64{7001625, 7004185} {
+		if failure := RandomSchedule(seed).Run(false).Failure; failure != "" {
+			t.Errorf("schedule %d: %s", seed, failure)
+		}
+	}
+}
