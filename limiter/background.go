@@ -48,16 +48,28 @@ func (l *Limiter) gossipLoop() {
 	for {
 		l.signal.pending.Store(false)
 		for range sweepRounds {
-			select {
-			case <-l.stop:
+			if !l.awaitRound(ticker.C) {
 				return
-			case <-ticker.C:
 			}
 			l.gossip()
 			l.tick()
 		}
 		if busy := l.tidy(sweepRounds); !busy && every < maxIdleSleep {
 			l.sleepWhileIdle(min(idleRounds*every, maxIdleSleep))
+		}
+	}
+}
+
+// awaitRound runs extra rounds until the next regular round is due. It returns false if the limiter closes.
+func (l *Limiter) awaitRound(due <-chan time.Time) bool {
+	for {
+		select {
+		case <-l.stop:
+			return false
+		case <-due:
+			return true
+		case id := <-l.ledger.Announced():
+			l.ledger.ExtraRound(l.instant(), id, l.sendGossip)
 		}
 	}
 }

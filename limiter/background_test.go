@@ -47,7 +47,7 @@ func TestLimiter_RestsWhenIdle(t *testing.T) {
 func TestLimiter_RestDelaysNoNews(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := openCluster(t, 3, func(_ int, cfg *Config) { cfg.GossipInterval = DefaultGossipInterval })
-		rule := Rule{Limit: 90, Window: 60, Algorithm: FixedWindow}
+		rule := Rule{Limit: 9000, Window: 60, Algorithm: FixedWindow} // so far from its limit that it gets no extra round
 		for i := range 20 {
 			charges := []Charge{{Bucket: c.node(0).Bucket("p", rule, []byte(strconv.Itoa(i))), Rule: rule, Cost: 1}}
 			asked, verdicts := charges[0], make([]Verdict, 1)

@@ -57,7 +57,8 @@ type Config struct {
 	// A bucket takes about 50 bytes of memory (a token bucket about 100) and 52 bytes in the records files, which take disk space
 	// as they fill. 0 means DefaultMaxBuckets.
 	MaxBuckets int
-	// GossipInterval is how often the node sends changed counters to its peers. 0 means DefaultGossipInterval.
+	// GossipInterval is how often the node sends changed counters to its peers. It also sends some at once, in extra rounds. 0 means
+	// DefaultGossipInterval.
 	GossipInterval time.Duration
 	// GossipBytes limits the traffic for sending counters, in bytes per second to all peers together. The transport's overhead is
 	// not counted. 0 means DefaultGossipBytes.

@@ -35,6 +35,7 @@ type Ledger struct {
 	known     atomic.Pointer[knownLosses]
 	nextShard atomic.Uint32 // selects the shard at which a gossip round starts
 	Relay     relay
+	extra     extraRounds
 	Malformed atomic.Uint64 // counts the received packets that could not be parsed
 
 	// freed holds, for each shard and under its lock, the tenants for which [Ledger.Free] was called.
@@ -49,7 +50,9 @@ type Ledger struct {
 func New(c table.Config) *Ledger {
 	l := &Ledger{Table: table.New(&c)}
 	l.Relay.Updates.kind, l.Relay.tokens.kind = wire.TypeRelay, wire.TypeTokenUpdates
+	l.extra.announced = make(chan rule.BucketID, maxAnnounced)
 	l.Tokens.Load(l.Table, &c)
+	l.Tokens.Announce = l.announceNear
 	l.Sweep = l.SweepShard
 	l.Windows.Load(l.Table, &c)
 	return l
@@ -107,11 +110,15 @@ func (l *Ledger) takeLocked(
 		c := &charges[i]
 		rule.TicketOf(c).ID = v.Name(c.Bucket, c.Rule.Window, t.Millis)
 		rule.TicketOf(c).Charged = 0
+		rule.TicketOf(c).Announced = false
 	}
 	outcome, pending := rule.Admitted, false
 	taken := l.Windows.TakeHeadroom(v, history, charges, verdicts, t)
 	if !taken {
 		outcome, pending = l.decide(v, history, charges, verdicts, t, w, out)
+	}
+	if outcome == rule.Admitted {
+		l.announceAdmission(charges, verdicts, taken, t)
 	}
 	for m := mask; m != 0; m &= m - 1 {
 		sh := &l.Shards[bits.TrailingZeros64(m)]
@@ -184,6 +191,9 @@ func (l *Ledger) decide(
 			// Only now, or the verdict would miss the tokens that are on their way back.
 			l.Tokens.ReturnUnused(&charges[i], t, out)
 			l.Tokens.AnnounceRule(&charges[i], t, out)
+			if waited || w == nil {
+				l.announceRefusal(&charges[i], t)
+			}
 		}
 	}
 	// Cache how many units each bucket has left, so that the next requests only need to subtract from that number. Skip this if
@@ -288,6 +298,7 @@ func (l *Ledger) Refund(charges []rule.Charge) {
 		_, b := l.BucketOf(c)
 		if b != nil && !b.Overflow && !sh.Closed {
 			l.refundCharge(sh, b, c)
+			l.announceRefund(c)
 		}
 		sh.Mu.Unlock()
 		rule.TicketOf(c).Charged = 0 // a second refund would free units that other requests have spent

@@ -42,7 +42,7 @@ func (l *Ledger) borrowOrRefuse(
 	}
 	if exhausted {
 		for i := range charges {
-			if borrowable&(1<<i) != 0 {
+			if borrowable&(1<<i) != 0 && !l.usedUp(v, charges, i, t) {
 				verdicts[i].Outcome = rule.Admitted
 			}
 		}
@@ -87,6 +87,17 @@ func (l *Ledger) borrowOrRefuse(
 	}
 	on.AddWaiter(w, cost)
 	return true
+}
+
+// usedUp reports whether the cluster is known to have used too much of a window for charges[i]. A donor's last report may still show
+// the units that a borrower has spent since. Its bucket must exist.
+func (l *Ledger) usedUp(v *roster.View, charges []rule.Charge, i int, t rule.Instant) bool {
+	c := &charges[i]
+	if c.Rule.Algorithm == rule.TokenBucket || !l.Without.Keeps(rule.NameUsedUp) {
+		return false
+	}
+	sh, b := l.BucketOf(c)
+	return l.Windows.Remaining(sh, v, b, b.Grid().At(t.Millis), c.Rule.Limit) < rule.TotalCost(charges, i)
 }
 
 // CancelWait removes the waiting request w from its bucket's queue. The caller must pass the same charges as it passed to Take.

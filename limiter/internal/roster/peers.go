@@ -72,6 +72,8 @@ type Peer struct {
 	WantClock atomic.Bool
 	// ClockAskedAt is the monotonic time at which the peer was last asked for its clock. Only the gossip goroutine uses it.
 	ClockAskedAt int64
+	// Pacer bounds the extra gossip rounds on the link to the peer.
+	Pacer Pacer
 }
 
 // NoteHeard records that a packet from the peer arrived at the monotonic time mono, so the peer is no longer suspected to be

@@ -92,7 +92,8 @@ type Ticket struct {
 	// The bucket keeps a running total of its refill, in milliunits (table.Tokens.Filled). RefundUntil is the value that this
 	// total will have when the bucket is full again after the charge.
 	RefundUntil int64
-	// Spare is the number of milliunits that this node could still spend after the charge. Only windows set it.
+	// Spare is the number of milliunits that this node could still spend after the charge. A charge that the bucket's
+	// headroom pays does not set it.
 	Spare int64
 	// Since identifies the quota's record at the time of the charge, so that a late refund does not undo a reset. It is 0 if the
 	// ledger was charged.
@@ -107,6 +108,8 @@ type Ticket struct {
 	Overdue bool
 	// NoRoom is true if the ledger has refused the charge because its tenant has filled its room.
 	NoRoom bool
+	// Announced is true if the charge has caused an extra gossip round. Its refund then causes one too.
+	Announced bool
 	// InDoubt is the part of the cost that was paid with shares that are lost or out of reach. The ledger has paid the rest.
 	InDoubt PaidInDoubt
 }

@@ -561,6 +561,15 @@ func (s *Sim) SendUpdates(n *SimNode) {
 	})
 }
 
+// ExtraRounds runs the extra gossip rounds that n's requests and loans have asked for.
+func (s *Sim) ExtraRounds(n *SimNode) {
+	for len(n.Led.Announced()) > 0 {
+		n.Led.ExtraRound(s.Instant(n), <-n.Led.Announced(), func(peer uint16, packet []byte) {
+			s.Put(n, n.Led.Peers.At(peer).ID, slices.Clone(packet))
+		})
+	}
+}
+
 // sweep sweeps all of n's shards, and checks that none of them exceeds its capacity (I5).
 func (s *Sim) sweep(n *SimNode) {
 	for i := range n.Led.Shards {

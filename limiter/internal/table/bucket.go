@@ -224,6 +224,8 @@ type Headroom struct {
 	Available int64
 	// Remaining is the number of units left, as reported to the client. Each admission lowers it.
 	Remaining int64
+	// Spare is the number of milliunits that this node can still spend without a loan. Each admission lowers it.
+	Spare int64
 	// ResetAt is the time at which the limit resets, as reported to the client, in Unix milliseconds.
 	ResetAt int64
 	// DirtyKind is the gossip queue, such as DirtyUrgent, into which each admission puts the bucket.

@@ -22,7 +22,7 @@ func TestPacked_KnowsEveryField(t *testing.T) {
 		{wire.Counters{}, "N Limit Base Wait Lost Inexact Ages Subwindows"},
 		{PeerState{}, "Peer Denied Unanswered Inc Seq AskSeq AskSubwindow AskWant AskSent BackoffUntil Counters"},
 		{ask{}, "BackoffUntil Waiting BySubwindow Queued OverdueAt Waiters Missed FailedSearches SearchedAt SearchFrom RepeatFrom"},
-		{Tokens{}, "Content Frac At Limit Burst Spent SpentAt SpentLimit Highest Due Missing Filled Spilled Birth Generation Counted CountFrom Loans"},
+		{Tokens{}, "Content Frac At Limit Burst Spent SpentAt SpentLimit Highest Due Missing Filled Spilled SpillEnded Birth Generation Counted CountFrom Loans"},
 		{TokenLoans{}, "In Out Peers InBorrowers Outdated FailedBorrows YieldTo"},
 		{Lease{}, "Amount End Inc Seq Peer"},
 		{PeerTokens{}, "Content Heard Inc Seq AskSeq AskMono AskSent AskWant AskSilent Replaced ClaimedAt ServedInc ServedSeq BackoffUntil Counted CountFrom Denied Peer"},

@@ -17,7 +17,7 @@ import (
 //	        all further fields only with tokensHeld:
 //	        flags | number of peers <<5 (1) · if there are 7 or more peers: their number ·
 //	        Limit · without tokBurst: Burst · Content · Frac · At · Missing (see appendMissing) · Filled · Birth ·
-//	        if Content and Missing are 0: Spilled ·
+//	        if Missing is 0: Spilled, or 0 if the spill has ended ·
 //	        without tokHighest: Highest · with tokensSpent but without tokSpentNow: At − SpentAt and SpentLimit ·
 //	        with tokGeneration: Generation · with tokCounted: Counted and At − CountFrom in milliseconds ·
 //	        with tokensLoans: FailedBorrows (1), after a failed borrow YieldTo − At, number of leases given out, and each lease ·
@@ -84,7 +84,7 @@ func (b *Bucket) TokenMemory() *Tokens {
 }
 
 // tokensPackable is Packable for a token bucket. Packing drops PeerTokens.Replaced, PeerTokens.ClaimedAt, expired asks and
-// mostly Tokens.Spilled. That can waste tokens, but creates none.
+// a spill that has ended. That can waste tokens, but creates none. A recent claim prevents packing, because its answer needs ClaimedAt.
 //
 // An unanswered ask prevents packing only for a lease's duration, because this node could not spend a later lease. If such a lease
 // arrives after packing, the node ignores it instead of returning it, so the donor loses those tokens.
@@ -110,7 +110,8 @@ func (b *Bucket) tokensPackable(mono int64) bool {
 		k := &tk.Loans.Peers[i]
 		awaitsAnswer := k.AskSeq != 0 && leaseNow < k.AskMono+rule.LeaseNanos
 		outOfRange := k.Content >= maxPacked // packets cannot report a negative content
-		if k.BackoffUntil > mono || awaitsAnswer || outOfRange {
+		awaitsRefill := k.ClaimedAt != 0 && mono-tk.At < StaleNanos
+		if k.BackoffUntil > mono || awaitsAnswer || awaitsRefill || outOfRange {
 			return false
 		}
 	}
@@ -167,8 +168,8 @@ func (b *Bucket) appendPackedTokens(p []byte) []byte {
 	p = appendMissing(p, tk)
 	p = appendMilliunits(p, tk.Filled)
 	p = binary.AppendUvarint(p, uint64(tk.Birth))
-	if tk.spillsAll() {
-		p = binary.AppendUvarint(p, uint64(tk.Spilled))
+	if tk.Missing == 0 {
+		p = binary.AppendUvarint(p, uint64(tk.Spilled)*uint64(rule.Bit(tk.SpillEnded == 0)))
 	}
 	if flags&tokHighest == 0 {
 		p = binary.AppendUvarint(p, uint64(tk.Highest))
@@ -312,7 +313,7 @@ func (b *Bucket) unpackTokens(u *unpacker, kind byte) {
 	tk.Missing = u.missing(tk)
 	tk.Filled = u.milliunits()
 	tk.Birth = int64(u.uvarint())
-	if tk.spillsAll() {
+	if tk.Missing == 0 {
 		tk.Spilled = int64(u.uvarint())
 	}
 	tk.Highest = tk.Burst

@@ -116,6 +116,21 @@ func (sh *Shard) Peek(id *rule.BucketID) *Bucket {
 	return b
 }
 
+// FindOwn is like Peek, but decodes a packed bucket as [Shard.OpenOwn] does, and so allocates nothing.
+func (sh *Shard) FindOwn(id *rule.BucketID) *Bucket {
+	if sh.Closed {
+		return nil
+	}
+	e := sh.Lookup(id)
+	if e == nil {
+		return nil
+	}
+	if *e&EntryUnpacked != 0 {
+		return sh.Slab[*e&entryAt]
+	}
+	return sh.OpenOwn(*e & entryAt)
+}
+
 // Add creates an empty bucket, without checking the shard's capacity. The shard must have no bucket with this ID. Add returns nil
 // if too many IDs have colliding hashes.
 func (sh *Shard) Add(id *rule.BucketID, s rule.Span, alg rule.Algorithm, tenant rule.Tenant) *Bucket {
@@ -195,6 +210,9 @@ func (tb *Table) Pack(sh *Shard, b *Bucket, mono int64) bool {
 		if b.Tokens != nil && b.Tokens.Loans != nil {
 			b.Tokens.Loans.Out = b.Tokens.Loans.Out[:0]
 		}
+	}
+	if !tb.Without.Keeps(rule.RememberSpill) && b.Tokens != nil && b.Tokens.Content > 0 {
+		b.Tokens.Spilled = 0
 	}
 	sh.Buf = tb.Records.AppendPacked(sh.Buf[:0], b)
 	at := sh.Arena.Alloc(len(sh.Buf))

@@ -53,6 +53,8 @@ type Table struct {
 	Available bool
 	// Disabled is the set of safeguards that a test has switched off. It is 0 in production.
 	Disabled rule.Safeguards
+	// Without is the set of heuristics that a test has switched off. It is 0 in production.
+	Without rule.Heuristics
 	// SkewMillis is the most that the nodes' clocks may differ. The node lends units of a window only from SkewMillis before the
 	// window begins until SkewMillis after it ends.
 	SkewMillis int64

@@ -47,9 +47,11 @@ type Tokens struct {
 	// to leave out tokens that have already come back. For example, a request takes 5 tokens from a full bucket, and 3 are
 	// refilled. A refund then returns only 2.
 	Filled int64
-	// Spilled is how long the portion was full before At, in nanoseconds, excluding time whose refill a peer has claimed. Packing
-	// drops it, unless the portion has no capacity.
+	// Spilled is how long the portion was last full, in nanoseconds, excluding time whose refill a peer has claimed. Packing drops
+	// it, unless the portion is still full.
 	Spilled int64
+	// SpillEnded is how long before At that period ended, in nanoseconds.
+	SpillEnded int64
 	// Birth is a serial number that is unique among the token buckets of this process. It is never 0.
 	Birth int64
 	// Generation identifies the latest reset for which this bucket was emptied. After a reset, the client's requests go to a
@@ -172,6 +174,3 @@ func (k *PeerTokens) AskPending(mono int64) bool {
 
 // Inexact reports whether counting for the auditor is suspended, as it is after a refund or a change of the rule.
 func (tk *Tokens) Inexact() bool { return tk.At < tk.CountFrom }
-
-// spillsAll reports whether the portion has no capacity, as when another node holds the whole burst.
-func (tk *Tokens) spillsAll() bool { return tk.Content == 0 && tk.Missing == 0 }

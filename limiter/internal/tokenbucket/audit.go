@@ -84,13 +84,18 @@ func (bs *Buckets) AskClocks(t rule.Instant, to []uint16, send func(peer uint16,
 		}
 		p.ClockAskedAt = max(t.Mono, 1)
 		p.WantClock.Store(false)
-		question := wire.ClockMessage{Receiver: p.Hash, Mono: t.Mono}
-		send(peer, wire.AppendClock(nil, bs.Header(wire.TypeClock, t), &question))
+		bs.AskClock(t, peer, send)
 		asked++
 		if asked == maxClockAsks {
 			return
 		}
 	}
+}
+
+// AskClock asks one peer for a reading of its monotonic clock. The answer also tells the peer's roster.Pacer the round trip.
+func (bs *Buckets) AskClock(t rule.Instant, peer uint16, send func(peer uint16, packet []byte)) {
+	question := wire.ClockMessage{Receiver: bs.Peers.At(peer).Hash, Mono: t.Mono}
+	send(peer, wire.AppendClock(nil, bs.Header(wire.TypeClock, t), &question))
 }
 
 // onClock handles a clock packet. If the packet is a question, onClock answers with this node's monotonic clock. If it is an
@@ -103,6 +108,7 @@ func (bs *Buckets) onClock(t rule.Instant, from uint16, h wire.Header, m *wire.C
 	}
 	if m.ReceiverInc == bs.Inc && m.Echo <= t.Mono {
 		SetClockBound(bs.Peers.At(from), roster.ClockBound{Inc: h.Inc, Mine: m.Echo, Theirs: m.Mono}, t.Mono)
+		bs.Peers.At(from).Pacer.Answered(t.Mono - m.Echo)
 	}
 }
 

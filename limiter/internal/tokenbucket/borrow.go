@@ -268,7 +268,11 @@ func (bs *Buckets) tokensElsewhere(
 	var buf [maxAsks]lender
 	_, sum := bs.lenders(b, ps.Roster(), rl, t, buf[:0])
 	unclaimed := bs.unclaimed(b, ps)
-	if sum+unclaimed < need {
+	reachable := sum + unclaimed
+	if reachable > 0 { // Otherwise no peer would be asked, and the request would only wait for this node's own refill.
+		reachable += bs.awaitedRounding(b, ps.Roster(), t)
+	}
+	if reachable < need {
 		return false
 	}
 	if need <= unclaimed || begun {

@@ -112,7 +112,7 @@ func repay(b *table.Bucket, ps *roster.Phases, limit int64) {
 	}
 	// Refill pays only for what was spent before it. The rate below holds only since the present phase began.
 	p := &ps.List[len(ps.List)-1]
-	period := min(tk.Spilled, tk.At-tk.SpentAt, tk.At-p.Mono)
+	period := min(tk.Spilled, tk.At-tk.SpillEnded-max(tk.SpentAt, p.Mono))
 	if spilled := rule.MulFloor(max(period, 0), ownRate(b, p, limit), b.Span.Nanos()); spilled > 0 {
 		lowerHighest(tk, burstWithShare(b, p, ownBurst(b, p, tk.Highest)-spilled, tk.Burst, tk.Highest))
 		tk.Spilled = 0

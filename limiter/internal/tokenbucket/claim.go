@@ -224,6 +224,9 @@ func (bs *Buckets) makeClaims(to []addressedClaim, c *claim, b *table.Bucket, ps
 		spills := lack == 0 && !bs.Peers.At(peer).Avoid(b.Span, tk.At)
 		if spills && free > 0 && age > 0 && uint64(e.Until) <= uint64(wire.MaxRefillNumber) {
 			to = append(to, addressedClaim{peer, e})
+			if bs.Without.Keeps(rule.RememberClaims) {
+				EnsurePeer(tk.EnsureLoans(), peer) // Without an entry, an answer that is overtaken would pass for a duplicate.
+			}
 			if k := peerTokensOf(tk, peer); k != nil {
 				k.ClaimedAt = k.Seq + 1
 			}
@@ -239,13 +242,13 @@ func (bs *Buckets) makeClaims(to []addressedClaim, c *claim, b *table.Bucket, ps
 }
 
 // claimBeforeAsking sends b's claims at once if they are overdue. It is called before this node asks for a loan of "need"
-// milliunits, because a peer that has lent tokens is no longer full, and forgets what it has spilled.
+// milliunits, because a peer that has lent tokens no longer seems full, and gets no claim.
 func (bs *Buckets) claimBeforeAsking(b *table.Bucket, ps *roster.Phases, need int64, t rule.Instant, out *wire.Outbox) {
 	tk, l := b.Tokens, &bs.claims[rule.ShardOf(&b.ID)]
 	if !bs.mayClaim(b, ps) {
 		return
 	}
-	if keptWhole(ps.Roster(), tk.Burst) {
+	if keptWhole(ps.Roster(), tk.Burst) || bs.unclaimed(b, ps) > 0 {
 		bs.claimWhole(b, ps, t, out)
 		return
 	}

@@ -120,7 +120,7 @@ func (bs *Buckets) Encode(_ *table.Shard, _ *roster.View, b *table.Bucket, t rul
 	if ps := bs.Governing(bs.View.Load(), t); ps != nil {
 		bs.refill(b, ps, &name.Rule, t.Mono) // The bucket has gained tokens while the update was queued.
 		bs.watch(b, ps, b.Tokens.At)
-		unclaimed = bs.unclaimed(b, ps)
+		unclaimed = bs.unclaimedWhole(b, ps)
 	}
 	e := wire.PeerTokens{TokenName: name, Content: b.Tokens.Content + unclaimed}
 	if tk := b.Tokens; !tk.Inexact() && tk.Counted > 0 {

@@ -172,6 +172,9 @@ func (bs *Buckets) onLeaseAnswer(t rule.Instant, from uint16, h wire.Header, m *
 			sh.Borrowers = append(sh.Borrowers, b.Index)
 		}
 		markDirty(sh, b)
+		if b.Ask.Queued == 0 { // Otherwise a request announces the bucket when it is decided.
+			bs.announceLoan(b, m.Lent, t)
+		}
 	}
 	b.Wake()
 }
@@ -231,7 +234,8 @@ func (bs *Buckets) onLeaseEnd(t rule.Instant, from uint16, h wire.Header, m *wir
 	if i < 0 {
 		return // The lease has expired, or the packet is a duplicate, which would return the tokens twice.
 	}
-	back := min(m.Back, tk.Loans.Out[i].Amount)
+	lent := tk.Loans.Out[i].Amount
+	back := min(m.Back, lent)
 	tk.Loans.Out = append(tk.Loans.Out[:i], tk.Loans.Out[i+1:]...)
 	tk.Content += back
 	noteSpent(tk)
@@ -243,6 +247,15 @@ func (bs *Buckets) onLeaseEnd(t rule.Instant, from uint16, h wire.Header, m *wir
 		bs.Evidence.recordTokens(b, &b.ID)
 		markDirty(sh, b)
 		b.Wake()
+	}
+	bs.announceLoan(b, lent, t)
+}
+
+// announceLoan asks for an extra gossip round after a loan of the given milliunits. The donor calls it only when the lease ends.
+// Before that, peers would hear of the debit alone, and miss the tokens. A loan of one milliunit only serves to fetch a report.
+func (bs *Buckets) announceLoan(b *table.Bucket, lent int64, t rule.Instant) {
+	if lent > 1 && bs.Without.Keeps(rule.AnnounceLoans) {
+		bs.Announce(&b.ID, t.Mono)
 	}
 }
 

@@ -99,7 +99,7 @@ func (bs *Buckets) refill(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mon
 		bs.fillUntouched(b, ps, mono)
 		bs.chargeOverflow(b, ps)
 		bs.Evidence.announceRestored(b)
-		tk.Spilled = min(tk.Spilled, tk.At-bs.Shards[rule.ShardOf(&b.ID)].ForgotMono)
+		tk.Spilled = max(min(tk.Spilled, tk.At-tk.SpillEnded-bs.Shards[rule.ShardOf(&b.ID)].ForgotMono), 0)
 		tk.CountFrom = tk.At / wire.TickNanos * wire.TickNanos
 	}
 	tk := b.Tokens

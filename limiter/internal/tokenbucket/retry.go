@@ -31,6 +31,15 @@ func (bs *Buckets) refillWait(b *table.Bucket, ps *roster.Phases, need, ideal in
 	return wait + rounding
 }
 
+// awaitedRounding returns the milliunits that a request may seem to lack and still wait. These are the errors of rounding that
+// refillWait leaves out. A client that is over its limit gets no such wait.
+func (bs *Buckets) awaitedRounding(b *table.Bucket, r *roster.Version, t rule.Instant) int64 {
+	if !bs.WithinLimit(b, t) || !bs.Without.Keeps(rule.AwaitRounding) {
+		return 0
+	}
+	return min(2*int64(r.Size), rule.MulFloor(retryWaitNanos, b.Tokens.Limit*rule.Unit, b.Span.Nanos()))
+}
+
 // waitWithSpill is like refillWait, but leaves out the errors of rounding. The wait is longer than ideal if a share becomes full
 // meanwhile, because spilled refill arrives late or not at all.
 func (bs *Buckets) waitWithSpill(b *table.Bucket, ps *roster.Phases, need, ideal int64) int64 {

@@ -79,10 +79,13 @@ func (bs *Buckets) onClaim(t rule.Instant, e *wire.RefillEntry) bool {
 // giveSpill returns the milliunits of spilled refill that b gives for the claim e. The caller must have just refilled b.
 func (bs *Buckets) giveSpill(b *table.Bucket, ps *roster.Phases, e *wire.RefillEntry) int64 {
 	tk, p := b.Tokens, &ps.List[len(ps.List)-1]
-	period := min(tk.Spilled, tk.At-p.Mono) // The rate below holds only since the present phase began.
+	period := min(tk.Spilled, tk.At-tk.SpillEnded-p.Mono) // The rate below holds only since the present phase began.
 	if bs.Disabled.Keeps(rule.SpillIntoOldRoom) {
 		// Before the claimant had room, the whole bucket may have been full. Refill of that time would exceed the burst.
-		period = min(period, e.Age-e.Age/roster.DriftDivisor)
+		period = min(period, e.Age-e.Age/roster.DriftDivisor-tk.SpillEnded)
+	}
+	if tk.SpillEnded > 0 && !bs.Without.Keeps(rule.RememberSpill) {
+		return 0
 	}
 	rate := ownRate(b, p, min(tk.Limit, e.Rule.Limit))
 	x := min(e.Amount, rule.MulFloor(max(period, 0), rate, b.Span.Nanos()))
@@ -143,15 +146,16 @@ func (bs *Buckets) onSpill(t rule.Instant, from uint16, h wire.Header, e *wire.R
 	b.Wake()
 }
 
-// noteSpill updates tk.Spilled after accrue has covered the elapsed nanoseconds. The parameter lacked is the milliunits that the
+// noteSpill updates tk.Spilled and tk.SpillEnded after accrue has covered the elapsed nanoseconds. The parameter lacked is the milliunits that the
 // share lacked to be full before, and rate and nanos are as for accrue.
 func noteSpill(tk *table.Tokens, lacked, elapsed, rate, nanos int64) {
 	switch {
-	case lacked <= 0:
+	case lacked <= 0 && tk.SpillEnded == 0:
 		tk.Spilled += elapsed
-	case tk.Missing == 0:
-		tk.Spilled = max(elapsed-NanosUntil(lacked, 0, rate, nanos), 0)
+	case tk.Missing == 0 && elapsed > NanosUntil(lacked, 0, rate, nanos):
+		tk.Spilled = elapsed - NanosUntil(lacked, 0, rate, nanos)
+		tk.SpillEnded = 0
 	default:
-		tk.Spilled = 0
+		tk.SpillEnded += elapsed // A peer may still claim what was spilled before.
 	}
 }

@@ -28,6 +28,8 @@ type Buckets struct {
 	timeline
 	// Evidence records what this node spends, and proves which tokens are unspent.
 	Evidence Evidence
+	// Announce asks for an extra gossip round for a bucket, at a monotonic time. It must not block. The ledger sets it.
+	Announce func(id *rule.BucketID, mono int64)
 	// ticked is the monotonic time, in nanoseconds, of the last call of Tick that found the node allowed to spend tokens.
 	ticked atomic.Int64
 	// received is what this process has taken over from a stopped node or from its stand-in, or nil.
@@ -71,6 +73,7 @@ func (bs *Buckets) Try(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule
 	ticket := rule.TicketOf(c)
 	ticket.Charged = tk.Birth
 	ticket.RefundUntil = tk.Filled + tk.Missing
+	ticket.Spare = tk.Content
 	return rule.Admitted
 }
 
@@ -148,7 +151,7 @@ func (bs *Buckets) Report(
 		return 0
 	}
 	own := bs.refill(b, ps, &c.Rule, t.Mono)
-	held := min(b.Tokens.Content+bs.unclaimed(b, ps)+HeldElsewhere(b, ps, &c.Rule, b.Tokens.At), c.Rule.Burst*rule.Unit)
+	held := min(b.Tokens.Content+bs.unclaimedWhole(b, ps)+HeldElsewhere(b, ps, &c.Rule, b.Tokens.At), c.Rule.Burst*rule.Unit)
 	verdict.Remaining = held / rule.Unit
 	after := func(units int64) int64 {
 		return NanosUntil(units*rule.Unit-held, b.Tokens.Frac, c.Rule.Limit*rule.Unit, b.Span.Nanos())

@@ -7,18 +7,18 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// This file refills a burst that lies whole on one node. The other nodes have no capacity, so they spill all their refill. Such a
-// bucket has no tokens to spare, so it cannot wait for the periodic claims of claim.go. Its node claims as soon as a request or a
-// peer's ask lacks tokens. All estimates count the spilled refill as if that node already held it.
+// This file claims refill on demand: as soon as a request or a peer's ask lacks tokens, without waiting for the periodic claims of
+// claim.go. That matters most for a burst that lies whole on one node. The other nodes have no capacity, so they spill all their
+// refill. For such a burst, all estimates count the spilled refill as if that node already held it.
 
 // keptWhole reports whether r gives the whole burst to one node. r may be nil.
 func keptWhole(r *roster.Version, burst int64) bool { return r != nil && r.Reserved(burst) == burst }
 
-// unclaimed estimates the milliunits that claimWhole would bring. It returns 0 unless this node holds the whole burst. The caller
-// must have just refilled b.
+// unclaimed estimates the milliunits that claimWhole would bring. The caller must have just refilled b.
 func (bs *Buckets) unclaimed(b *table.Bucket, ps *roster.Phases) int64 {
 	tk, r := b.Tokens, ps.Roster()
-	if !keptWhole(r, tk.Burst) || !bs.mayClaim(b, ps) {
+	onDemand := keptWhole(r, tk.Burst) || bs.Without.Keeps(rule.ClaimOnDemand)
+	if !onDemand || !bs.mayClaim(b, ps) {
 		return 0
 	}
 	free := freeRoom(tk, ps)
@@ -29,12 +29,20 @@ func (bs *Buckets) unclaimed(b *table.Bucket, ps *roster.Phases) int64 {
 	}
 	var rate int64
 	for pos, peer := range r.Peers {
-		if pos != r.Self && !bs.Peers.At(peer).Avoid(b.Span, tk.At) {
+		if pos != r.Self && !bs.Peers.At(peer).Avoid(b.Span, tk.At) && lackOf(b, r, pos, tk.At) == 0 {
 			rate += peerRate(r, pos, tk.Limit)
 		}
 	}
 	spilled := rule.MulFloor(max(tk.At-free.since, 0), rate, b.Span.Nanos())
 	return max(min(spilled, free.until-tk.Filled, tk.Missing), 0)
+}
+
+// unclaimedWhole is unclaimed for Remaining and for updates. It is 0 for a sharded burst, whose nodes would count the same refill.
+func (bs *Buckets) unclaimedWhole(b *table.Bucket, ps *roster.Phases) int64 {
+	if !keptWhole(ps.Roster(), b.Tokens.Burst) {
+		return 0
+	}
+	return bs.unclaimed(b, ps)
 }
 
 // claimWhole sends b's claims at once, unless the previous ones have only just been sent. The caller must have just refilled b, and

@@ -51,7 +51,7 @@ func (ws *Windows) SaveHeadroom(
 	b.Headroom = table.Headroom{
 		View: v, History: history, From: t.Millis, To: min(g.End(n), history.HighWater+1), Subwindow: n,
 		Available: min(available/rule.Unit, verdict.Remaining), Remaining: verdict.Remaining, ResetAt: verdict.ResetAtMillis,
-		DirtyKind: uint8(kind), Minor: minor >= 0,
+		Spare: rule.TicketOf(c).Spare, DirtyKind: uint8(kind), Minor: minor >= 0,
 	}
 }
 
@@ -91,6 +91,7 @@ func (ws *Windows) TakeHeadroom(
 		sh.Stats.Admitted++
 		rule.TicketOf(c).Charged = headroom.Subwindow + 1
 		headroom.Remaining = max(headroom.Remaining-c.Cost, 0)
+		headroom.Spare -= c.Cost * rule.Unit
 		verdicts[i] = rule.Verdict{Outcome: rule.Admitted, Limit: c.Rule.Limit, Remaining: headroom.Remaining}
 		rule.SetReset(&verdicts[i], headroom.ResetAt)
 	}

@@ -63,6 +63,12 @@ func (ws *Windows) loweredRetryMillis(
 	if !ws.exceedsLowered(sh, v, b, s, n, limit, cost) {
 		return 0
 	}
+	return ws.usageRetryMillis(sh, v, b, n, limit, cost)
+}
+
+// usageRetryMillis returns when so much of the cluster's usage has left the window that cost milliunits fit into the limit, in Unix
+// milliseconds. They must not fit in subwindow n.
+func (ws *Windows) usageRetryMillis(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit, cost int64) int64 {
 	g := b.Grid()
 	for last := g.Last(n); n < last; n++ {
 		if _, used := ws.usedInWindow(sh, v, b, n+1); used+cost <= limit*rule.Unit {

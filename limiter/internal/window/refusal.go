@@ -41,7 +41,12 @@ func (ws *Windows) refusal(
 	if why.Passing() {
 		return why, t.Millis + 1
 	}
-	return why, max(f.When(g, n, cost, t.Millis), ws.loweredRetryMillis(sh, v, b, &s, n, limit, cost), t.Millis+1)
+	at = max(f.When(g, n, cost, t.Millis), t.Millis+1)
+	if left < c.Cost {
+		// The forecast can be too early: under a lowered limit, or if a donor's last report still shows the units that it has lent.
+		at = max(at, ws.usageRetryMillis(sh, v, b, n, limit, cost))
+	}
+	return why, at
 }
 
 // blameLostLoan reports whether the units that c needs in subwindow n seem to have been lent to a process that has ended. The nodes'
