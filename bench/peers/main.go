@@ -78,7 +78,7 @@ type plan struct {
 	// Of the rows "limits by owner": how many owners there are, and their limits as local.ParseLimits reads them.
 	owners      int
 	ownerLimits string
-	// Of the rows "HTTPS", "HTTP/2", "memory" and "two builds": another binary of Sluice to compare with, or "".
+	// Of the rows "HTTPS", "HTTP/2", "memory", "two builds" and "one counter": another binary of Sluice to compare with, or "".
 	earlier         string
 	earlierHasHTTP2 bool
 	// Of the rows "HTTPS" and "HTTP/2": the directory for CPU profiles, or "".
@@ -119,7 +119,7 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 	flags.StringVar(&p.html, "html", "", "file to write the report into as a page as well")
 	flags.BoolVar(&p.whole, "table", false, "measure every row of the table of promises and print its ratios")
 	only := flags.String("only", "", "rows of -table whose names match this regular expression")
-	flags.StringVar(&p.earlier, "earlier", "", "an earlier sluice binary, which takes turns in the rows \"HTTPS\", \"HTTP/2\", \"memory\" and \"two builds\" of -table")
+	flags.StringVar(&p.earlier, "earlier", "", "an earlier sluice binary, which takes turns in the rows \"HTTPS\", \"HTTP/2\", \"memory\", \"two builds\" and \"one counter\" of -table")
 	flags.StringVar(&p.profiles, "profiles", "", "directory that gets a CPU profile of each turn of -sluice in the rows \"HTTPS\" and \"HTTP/2\" of -table")
 	flags.IntVar(&p.connections, "connections", maxConnections, "idle connections in the rows \"memory\" of -table; there are a tenth as many streams")
 	flags.IntVar(&p.addresses, "addresses", 1_000_000, "addresses of the flood of -table")

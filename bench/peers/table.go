@@ -47,6 +47,8 @@ type row struct {
 	Disk     *disk     `json:"disk,omitempty"`
 	// Memory does so in the rows that keep connections open.
 	Memory *memory `json:"memory,omitempty"`
+	// Counting does so in the rows that follow a quick client.
+	Counting *counting `json:"counting,omitempty"`
 	// Instructions does so in the row that counts them.
 	Instructions instructions `json:"instructions,omitempty"`
 
@@ -128,8 +130,8 @@ func (p *plan) rows() []row {
 		{Name: "GetRateLimits to Gubernator", Least: 7, reference: threeGubernators, subject: asGubernator},
 		{Name: "GetRateLimits with a key to Gubernator", reference: threeGubernators, subject: asGubernatorWithKey},
 	}
-	return slices.Concat(rows, latencyRows(), p.httpsRows(), p.http2Rows(), p.memoryRows(), p.buildRows(), tokenRows(), sessionRows(), otherNodesRows(),
-		p.midnightRows(), diskRows(), []row{{Name: instructionsRow, Instructions: instructions{}}})
+	return slices.Concat(rows, latencyRows(), p.httpsRows(), p.http2Rows(), p.memoryRows(), p.buildRows(), p.countingRows(), tokenRows(), sessionRows(),
+		otherNodesRows(), p.midnightRows(), diskRows(), []row{{Name: instructionsRow, Instructions: instructions{}}})
 }
 
 // groups returns the rows that -only selects. The rows of a group are measured together.
@@ -207,6 +209,8 @@ func (p *plan) measureGroup(ctx context.Context, rows []row, home string) error 
 		err = p.measureLatency(ctx, first, home)
 	case first.Memory != nil:
 		err = p.measureMemory(ctx, first, home)
+	case first.Counting != nil:
+		err = p.measureCounting(ctx, rows, home)
 	case first.Instructions != nil:
 		err = p.countInstructions(ctx, first, home)
 	default:
@@ -350,7 +354,7 @@ func p99Of(r *bench.PeerRound) float64        { return r.P99Micros }
 // printRows prints the ratios of all rows.
 func (p *plan) printRows(w io.Writer, provenance bench.Provenance, rows []row) error {
 	fmt.Fprintf(w, "%s\n%s, %s, %d cores, commit %s\n", strings.Join(provenance.Command, " "), provenance.Go, provenance.CPU, provenance.CPUs, provenance.Commit)
-	var pairs, latencies, clusters, midnights, disks, memories []row
+	var pairs, latencies, clusters, midnights, disks, memories, clients []row
 	var counts row
 	for _, r := range rows {
 		switch {
@@ -364,6 +368,8 @@ func (p *plan) printRows(w io.Writer, provenance bench.Provenance, rows []row) e
 			latencies = append(latencies, r)
 		case r.Memory != nil:
 			memories = append(memories, r)
+		case r.Counting != nil:
+			clients = append(clients, r)
 		case r.Instructions != nil:
 			counts = r
 		default:
@@ -374,7 +380,7 @@ func (p *plan) printRows(w io.Writer, provenance bench.Provenance, rows []row) e
 		fmt.Fprintf(w, "Medians of %d rounds of %v.\n", p.rounds, p.duration)
 	}
 	return errors.Join(printPairs(w, pairs), printLatencies(w, latencies), printOtherNodes(w, clusters), printMidnights(w, midnights), printDisks(w, disks),
-		printMemory(w, memories), printInstructions(w, &counts))
+		printMemory(w, memories), printCounting(w, clients), printInstructions(w, &counts))
 }
 
 // printPairs prints a table of rows that have a reference and a subject.
