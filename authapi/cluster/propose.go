@@ -41,9 +41,11 @@ func (c *Client) Propose(ctx context.Context, cmd state.Command) (state.Result, 
 		if errors.Is(err, ErrNoLeader) {
 			return res, state.ErrUnknown
 		}
+		// Whatever has stopped this attempt, the previous one may have been applied.
 		if errors.Is(err, state.ErrUnavailable) {
-			// This attempt had no effect, but the previous one may have been applied.
 			err = state.ErrUnknown
+		} else if err != nil && !unknown(err) {
+			return res, state.Unknown(err)
 		}
 	}
 	if err != nil {

@@ -39,6 +39,8 @@ type Call struct {
 	traced context.Context
 	// watcher is that of [Call.Watch], or nil.
 	watcher cluster.Watcher
+	// changes is nil until [Call.Context] is called.
+	changes *cluster.Changes
 	// wait is nil unless an attempt has failed for something that may come back. delay is the time from the request's arrival to Now.
 	wait  *waiting.Request
 	delay time.Duration
@@ -88,6 +90,10 @@ func (c *Call) Context() (context.Context, context.CancelFunc) {
 	if c.watcher != nil {
 		parent = cluster.WithWatcher(parent, c.watcher)
 	}
+	if c.changes == nil {
+		c.changes = new(cluster.Changes)
+	}
+	parent = cluster.WithChanges(parent, c.changes)
 	return context.WithTimeout(cluster.WithLevelGuard(parent, cluster.KeepLevel), c.edge.cfg.HandlerTimeout)
 }
 

@@ -29,6 +29,7 @@ func (c *Call) fail(err error) {
 		c.problemWriter().writeRefused(c.decision)
 		return
 	}
+	err = c.changes.Outcome(err)
 	p, listed := web.ProblemOf(err)
 	if !listed {
 		c.edge.log.Error("request failed", "error", err, "route", c.Pattern(), c.LogIDs())

@@ -46,6 +46,8 @@ type Problem struct {
 	concern *Concern
 	// setting is for operators; see CausedBy.
 	setting Setting
+	// unchanged is the result of [Unchanged] for the error that the problem was made from.
+	unchanged bool
 }
 
 // FieldError is one mistake in a request's body or query.
@@ -138,11 +140,27 @@ var conditions = []struct {
 	code   string
 	detail string
 }{
-	{state.ErrUnavailable, http.StatusServiceUnavailable, "cluster_unavailable", "this node cannot decide now; nothing was changed"},
-	{state.ErrUnknown, http.StatusServiceUnavailable, "cluster_unavailable", "the outcome is unknown; check the current state before you retry the request"},
-	{state.ErrOverloaded, http.StatusServiceUnavailable, "overloaded", "too many requests of this kind at a time; nothing was changed"},
-	{context.DeadlineExceeded, http.StatusServiceUnavailable, "cluster_unavailable", "the outcome is unknown; check the current state before you retry the request"},
-	{context.Canceled, http.StatusServiceUnavailable, "cluster_unavailable", "the outcome is unknown; check the current state before you retry the request"},
+	{state.ErrUnknown, http.StatusServiceUnavailable, "cluster_unavailable", OutcomeUnknown},
+	{state.ErrUnavailable, http.StatusServiceUnavailable, "cluster_unavailable", "this node cannot decide now; " + NothingChanged},
+	{state.ErrOverloaded, http.StatusServiceUnavailable, "overloaded", "too many requests of this kind at a time; " + NothingChanged},
+	{context.DeadlineExceeded, http.StatusServiceUnavailable, "cluster_unavailable", OutcomeUnknown},
+	{context.Canceled, http.StatusServiceUnavailable, "cluster_unavailable", OutcomeUnknown},
+}
+
+// What a 503 says about a change. [Unchanged] decides between the two.
+const (
+	NothingChanged = "nothing was changed"
+	OutcomeUnknown = "the outcome is unknown; check the current state before you retry the request"
+)
+
+// Unchanged reports whether err proves that the cluster has not taken a change. An unknown outcome outranks whatever comes with it.
+// err may be a result of [ProblemOf].
+func Unchanged(err error) bool {
+	if p, ok := errors.AsType[*Problem](err); ok {
+		return p.unchanged
+	}
+	refused := errors.Is(err, state.ErrUnavailable) || errors.Is(err, state.ErrOverloaded)
+	return refused && !errors.Is(err, state.ErrUnknown)
 }
 
 // ProblemOf returns the answer for an error. If the tables do not have err, listed is false, p is a 500 without details, and
@@ -165,7 +183,7 @@ func ProblemOf(err error) (p *Problem, listed bool) {
 	for _, c := range conditions {
 		if errors.Is(err, c.err) {
 			p := NewProblem(c.status, c.code, c.detail)
-			p.RetryAfter = RetryUnavailable
+			p.RetryAfter, p.unchanged = RetryUnavailable, Unchanged(err)
 			return p, true
 		}
 	}

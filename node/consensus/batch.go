@@ -35,7 +35,7 @@ func (g *batchGate) wait(ctx context.Context, busy func() bool) error {
 	case <-open:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("%w: the leader's disk is slow: %w", state.ErrUnavailable, context.Cause(ctx))
+		return fmt.Errorf("%w: the leader's disk is slow", state.ErrUnavailable)
 	}
 }
 

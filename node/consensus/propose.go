@@ -76,6 +76,7 @@ func (p *proposer) propose(ctx context.Context, requestID [16]byte, cmd state.Co
 	switch {
 	case err == nil:
 		p.done.Add(1)
+		cluster.NoteApplied(ctx, cmd, result)
 	case errors.Is(err, state.ErrUnknown):
 		p.unknown.Add(1)
 	default:
@@ -136,7 +137,7 @@ func (p *proposer) try(ctx context.Context, requestID [16]byte, cmd state.Comman
 		return state.Result{}, fmt.Errorf("%w: stopping", state.ErrUnknown)
 	}
 	if err := r.fsm.WaitApplied(ctx, result.Index); err != nil {
-		return state.Result{}, fmt.Errorf("%w: applied by the cluster but not here yet: %w", state.ErrUnknown, err)
+		return state.Result{}, state.Unknown(fmt.Errorf("applied by the cluster but not here yet: %w", err))
 	}
 	return result, nil
 }
@@ -159,15 +160,9 @@ func (p *proposer) untilDone(ctx context.Context, cmd state.Command, envelope []
 		if err == nil {
 			return result, nil
 		}
-		var refused *peer.RefusedError
-		switch {
-		case errors.As(err, &refused):
-			return state.Result{}, p.ended(unknown, err)
-		case errors.Is(err, peer.ErrNotLeader), errors.Is(err, state.ErrUnavailable), errors.Is(err, peer.ErrNotSent), errors.Is(err, peer.ErrNoAddress):
-		default:
-			unknown = true
-		}
-		if ctx.Err() != nil {
+		_, refused := errors.AsType[*peer.RefusedError](err)
+		unknown = unknown || (!refused && !Untouched(ctx, err))
+		if refused || ctx.Err() != nil {
 			return state.Result{}, p.ended(unknown, err)
 		}
 		timer := time.NewTimer(pause)
@@ -183,10 +178,23 @@ func (p *proposer) untilDone(ctx context.Context, cmd state.Command, envelope []
 	}
 }
 
+// Untouched reports whether the error of an attempt under ctx proves that the leader has done nothing, and that a retry may help.
+// The end of ctx proves nothing about a call that was sent, although its cause can be a state.ErrUnavailable.
+func Untouched(ctx context.Context, err error) bool {
+	switch {
+	case errors.Is(err, state.ErrUnknown):
+		return false
+	case errors.Is(err, peer.ErrNotLeader), errors.Is(err, peer.ErrNotSent), errors.Is(err, peer.ErrNoAddress):
+		return true
+	}
+	cutShort := ctx.Err() != nil && errors.Is(err, context.Cause(ctx))
+	return errors.Is(err, state.ErrUnavailable) && !cutShort
+}
+
 // ended returns the error of an abandoned proposal.
 func (p *proposer) ended(unknown bool, cause error) error {
 	if unknown {
-		return fmt.Errorf("%w: %w", state.ErrUnknown, cause)
+		return state.Unknown(cause)
 	}
 	return fmt.Errorf("%w: %w", state.ErrUnavailable, cause)
 }
@@ -258,19 +266,29 @@ func (r *Raft) Commit(ctx context.Context, envelope []byte) (_ state.Result, err
 	if err != nil {
 		return state.Result{}, err
 	}
-	err = r.await(ctx, future)
+	return r.resultOf(ctx, future)
+}
+
+// resultOf waits until this node has applied an entry. peer.ErrNotLeader and state.ErrUnavailable mean that the entry is
+// in no log. Any other error is a state.ErrUnknown.
+func (r *Raft) resultOf(ctx context.Context, future raft.ApplyFuture) (state.Result, error) {
+	err := r.await(ctx, future)
 	r.noteTransfer(err, r.raft.CurrentTerm())
 	if err != nil {
-		return state.Result{}, Classify(err)
+		err = Classify(err)
+		if !Untouched(ctx, err) {
+			err = state.Unknown(err)
+		}
+		return state.Result{}, err
 	}
 	switch response := future.Response().(type) {
 	case state.Result:
 		return response, nil
 	case error:
 		// The state has failed or is closed: this process is about to end, and the entry is in the log.
-		return state.Result{}, fmt.Errorf("apply: %w", response)
+		return state.Result{}, state.Unknown(fmt.Errorf("apply: %w", response))
 	default:
-		return state.Result{}, fmt.Errorf("apply: unexpected response %T", response)
+		return state.Result{}, state.Unknown(fmt.Errorf("apply: unexpected response %T", response))
 	}
 }
 

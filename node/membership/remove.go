@@ -67,6 +67,7 @@ func (ms *Membership) Record(ctx context.Context, events ...state.AuditEvent) {
 // must be idempotent.
 func (ms *Membership) atLeader(ctx context.Context, fn func(ctx context.Context, target string) error) error {
 	hint := ""
+	unknown := false // whether an attempt may have taken effect
 	for {
 		leader := ms.replica.LeaderID()
 		if hint != "" {
@@ -90,6 +91,7 @@ func (ms *Membership) atLeader(ctx context.Context, fn func(ctx context.Context,
 			if err == nil || errors.As(err, &refused) {
 				return err
 			}
+			unknown = unknown || !consensus.Untouched(ctx, err)
 			var other *peer.LeaderHint
 			if errors.As(err, &other) && other.LeaderID != "" && other.LeaderID != target {
 				hint = other.LeaderID
@@ -103,6 +105,9 @@ func (ms *Membership) atLeader(ctx context.Context, fn func(ctx context.Context,
 		}
 		if last == nil {
 			last = peer.ErrNotLeader
+		}
+		if unknown {
+			return state.Unknown(last)
 		}
 		return last
 	}

@@ -1,6 +1,9 @@
 package state
 
-import "errors"
+import (
+	"errors"
+	"fmt"
+)
 
 // The errors of a change that got no result. The public API answers each of them with 503.
 var (
@@ -11,6 +14,15 @@ var (
 	// ErrOverloaded means that a bounded queue, such as that of password hashing, is full. Nothing happened.
 	ErrOverloaded = errors.New("overloaded")
 )
+
+// Unknown returns an ErrUnknown with the text of cause. It does not wrap cause, which may be the refusal of a later attempt: a caller
+// that found that refusal would say that nothing has happened.
+func Unknown(cause error) error {
+	if errors.Is(cause, ErrUnknown) {
+		return cause
+	}
+	return fmt.Errorf("%w: %w", ErrUnknown, errors.New(cause.Error()))
+}
 
 // ErrSecretsKey means that this node's key for secrets at rest is not the one that the cluster's secrets are encrypted under.
 // Retrying does not help: the node needs the cluster's key.

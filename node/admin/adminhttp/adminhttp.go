@@ -22,13 +22,16 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"strings"
 	"time"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
+	"sluice/node/consensus"
 	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
@@ -64,11 +67,20 @@ func NewMux(access *Access, log *slog.Logger, routes []Route) http.Handler {
 				refuse(w, p)
 				return
 			}
-			err := route.Handler(w, r.WithContext(withOperator(r.Context(), access.operator(r))))
+			changes := new(cluster.Changes)
+			ctx := cluster.WithChanges(withOperator(r.Context(), access.operator(r)), changes)
+			err := route.Handler(w, r.WithContext(ctx))
 			if err == nil {
 				return
 			}
-			p, listed := problemOf(err)
+			if consensus.Untouched(ctx, err) {
+				err = fmt.Errorf("%w: %w", state.ErrUnavailable, err)
+			}
+			p, listed := problemOf(changes.Outcome(err))
+			if w.Header().Get(adminapi.LevelRaisedHeader) != "" {
+				p = new(*p) // a handler may return a shared one
+				p.Detail = strings.Replace(p.Detail, web.NothingChanged, "only the cluster's level was raised", 1)
+			}
 			if !listed {
 				log.Error("admin call failed", "component", "admin", "method", r.Method, "path", route.Path(), "error", err)
 			}
@@ -97,18 +109,24 @@ func problemOf(err error) (p *web.AdminProblem, listed bool) {
 			detail = strings.Join(fields, "; ")
 		}
 		return web.NewAdminProblem(public.Status, public.Code, detail), true
+	case errors.Is(err, state.ErrUnknown):
+		return unknownOutcome(err), true
 	case errors.Is(err, state.ErrOverloaded):
 		return web.NewAdminProblem(http.StatusServiceUnavailable, "overloaded", "too many such requests are in progress; try again"), true
 	case errors.As(err, &refused):
 		return web.NewAdminProblem(http.StatusConflict, "conflict", refused.Reason), true
 	case errors.As(err, &refusal) && refusal.Code != state.CodeInvalid:
 		return web.NewAdminProblem(http.StatusConflict, "conflict", "the cluster refused it: "+refusal.Code), true
-	case errors.Is(err, peer.ErrNotLeader), errors.Is(err, state.ErrUnavailable), errors.Is(err, peer.ErrNotSent), errors.Is(err, peer.ErrNoAddress):
-		return web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "nothing was changed: "+peer.RootCause(err).Error()), true
-	case errors.Is(err, state.ErrUnknown), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
-		return web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "the outcome is unknown; check the current state before you retry the request: "+peer.RootCause(err).Error()), true
+	case web.Unchanged(err):
+		return web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable", web.NothingChanged+": "+peer.RootCause(err).Error()), true
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
+		return unknownOutcome(err), true
 	}
 	return web.NewAdminProblem(http.StatusInternalServerError, "internal_error", "the node's log says more"), false
+}
+
+func unknownOutcome(err error) *web.AdminProblem {
+	return web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable", web.OutcomeUnknown+": "+peer.RootCause(err).Error())
 }
 
 func refuse(w http.ResponseWriter, p *web.AdminProblem) {
