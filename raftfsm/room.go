@@ -58,13 +58,3 @@ func (f *FSM) CollectValueLog() (rewritten bool, err error) {
 	}
 	return err == nil, err
 }
-
-// Size returns the bytes of the tables and of the value log on disk. Badger measures them once a minute.
-func (f *FSM) Size() (tables, values int64) {
-	h, err := f.acquire()
-	if err != nil {
-		return 0, 0
-	}
-	defer h.release()
-	return h.db.Size()
-}

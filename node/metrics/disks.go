@@ -45,7 +45,7 @@ var diskMetrics = []metric{
 	{"sluice_storage_refused_writes_total", kindCounter, "Clients' writes that this node refused as the leader for lack of space.", one(func(s *scrape) float64 { return float64(s.disks.RefusedWrites) })},
 	{"sluice_state_value_log_collections_total", kindCounter, "Garbage collections of Badger's value log, which run once an hour.", one(func(s *scrape) float64 { return float64(s.disks.Collections) })},
 	{"sluice_state_value_log_rewrites_total", kindCounter, "Garbage collections that rewrote a file of Badger's value log.", one(func(s *scrape) float64 { return float64(s.disks.Rewritten) })},
-	{"sluice_state_database_bytes", kindGauge, "Disk space used by Badger's tables and value log, at its last check.", func(s *scrape, out *samples) {
+	{"sluice_state_database_bytes", kindGauge, "Disk space used by Badger's tables and value log. The latest changes are not in a table yet.", func(s *scrape, out *samples) {
 		tables, values := s.FSM.Size()
 		out.add("", `part="tables"`, float64(tables))
 		out.add("", `part="values"`, float64(values))

@@ -75,8 +75,8 @@ var storageMetrics = []metric{
 		_, free := k.LogSize()
 		return float64(free)
 	})},
-	{"sluice_storage_lsm_bytes", kindGauge, "Size of the state's tables on disk, measured by Badger once a minute.", one(func(s *scrape) float64 { return float64(s.storage.LSMBytes) })},
-	{"sluice_storage_value_log_bytes", kindGauge, "Size of the state's value log on disk, measured by Badger once a minute.", one(func(s *scrape) float64 { return float64(s.storage.ValueLogBytes) })},
+	{"sluice_storage_lsm_bytes", kindGauge, "Size of the state's tables on disk. The latest changes are not in a table yet.", one(func(s *scrape) float64 { return float64(s.storage.LSMBytes) })},
+	{"sluice_storage_value_log_bytes", kindGauge, "Size of the state's value log on disk.", one(func(s *scrape) float64 { return float64(s.storage.ValueLogBytes) })},
 	{"sluice_storage_tables", kindGauge, "Number of tables in the state's database.", one(func(s *scrape) float64 { return float64(s.storage.Tables) })},
 
 	{"sluice_proposals_total", kindCounter, "Writes by this node's clients, by outcome: done, refused with nothing changed, or unknown.", func(s *scrape, out *samples) {
