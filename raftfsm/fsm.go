@@ -42,7 +42,25 @@ func (f *FSM) StoreConfiguration(index uint64, _ raft.Configuration) {
 	f.Apply(&raft.Log{Index: index, Term: f.at.Term, Type: raft.LogConfiguration})
 }
 
+// apply applies the entries in runs. A switch begins a new run, because it replaces the database.
 func (f *FSM) apply(entries []*raft.Log, answers []any) error {
+	for len(entries) > 0 {
+		if err := f.switchAt(entries[0]); err != nil {
+			return err
+		}
+		n := 1
+		for n < len(entries) && !IsSwitch(entries[n]) {
+			n++
+		}
+		if err := f.applyRun(entries[:n], answers[:n]); err != nil {
+			return err
+		}
+		entries, answers = entries[n:], answers[n:]
+	}
+	return nil
+}
+
+func (f *FSM) applyRun(entries []*raft.Log, answers []any) error {
 	if f.failed.Load() {
 		return ErrFailed
 	}
@@ -96,7 +114,7 @@ func (f *FSM) applyTo(h *handle, entries []*raft.Log, answers []any) error {
 	}
 	for i, entry := range entries {
 		if entry.Index <= last.Index {
-			// Raft replays its log from the last snapshot after a start; this entry is in the state already.
+			// This entry is in the state already: it is a switch, or Raft replays its log from the last snapshot after a start.
 			answers[i] = state.Result{Index: entry.Index}
 			continue
 		}

@@ -31,6 +31,8 @@ type largest struct {
 	count  int
 	// prepare changes the state for this row alone.
 	prepare func(builder)
+	// refused is the result of a command that no rule ever stores.
+	refused string
 }
 
 // Every command is stored, with its largest input and on the largest state. Each row is undone, so that all share one state.
@@ -77,7 +79,7 @@ func (row largest) run(t *testing.T, f *fsmtest.Fixture) {
 			written += b.Written()
 		})
 		result := f.Send(e)
-		if result.Refused != "" || steps > 100 {
+		if result.Refused != row.refused || steps > 100 {
 			t.Fatalf("step %d has the result %+v, want the command to be stored", steps, result)
 		}
 		count += result.Count
@@ -416,6 +418,8 @@ func largestOfTheCluster() []largest {
 			b.must(state.UpdateOwner{OrganizationID: seller, Owner: acme, Actor: byOperator, Billing: new(newBilling())})
 		}},
 		{command: state.Barrier{}},
+		{command: state.StatePart{Data: make([]byte, state.MaxStatePart)}},
+		{command: state.SwitchState{}, refused: state.CodeConflict},
 		{command: state.SetBlock{Block: state.Block{Network: "192.0.2.0/24", Note: padded("", 500)}, PruneAt: largestNow}, kib: 1300},
 		blockList("200.200.0.0", 32),
 		blockList("0.0.0.0", 16),

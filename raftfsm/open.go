@@ -77,6 +77,7 @@ type FSM struct {
 	checkpointFollower atomic.Pointer[func(*Moment)]
 
 	// Only Raft's goroutine looks at these.
+	log      Log // see UseLog
 	at       record.Applied
 	unlooked int // bytes written since memtables were last looked for
 	requests batch.Requests

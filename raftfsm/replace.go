@@ -25,6 +25,8 @@ type Replacement struct {
 	UsageUntil, RestoredAt int64
 	// KeepSigningKeys leaves the cluster its own signing keys. [Moment.KeepsSigningKeys] decides that.
 	KeepSigningKeys bool
+	// Event becomes a part of the result, so that no restore takes effect without it. It must have a new id, and may be nil.
+	Event *state.AuditEvent
 }
 
 // reasonRestored is why a session ended that Replacement.EndSessionsAt ended.
@@ -102,10 +104,11 @@ func (m *Moment) WriteReplaced(w io.Writer, backup io.Reader, how Replacement) e
 	if err := state.Unmarshal(value, own); err != nil {
 		return fmt.Errorf("decode cluster secrets: %w", err)
 	}
-	out, err := newSnapshotWriter(w, m.header)
+	plain, err := newSnapshotWriter(w, m.header)
 	if err != nil {
 		return err
 	}
+	out := &auditedWriter{snapshotWriter: plain, own: stored{m.txn}, event: how.Event, held: map[string][]byte{}}
 	keep, err := keptKinds(stored{m.txn})
 	if err != nil {
 		return err
@@ -243,11 +246,11 @@ func ended(value []byte, at int64) ([]byte, error) {
 type ownRecords struct {
 	iterator *badger.Iterator
 	kept     string // see keptKinds
-	out      *snapshotWriter
+	out      *auditedWriter
 	quotas   quota.Merge
 }
 
-func newOwnRecords(txn *badger.Txn, kept string, out *snapshotWriter, takenAt int64) *ownRecords {
+func newOwnRecords(txn *badger.Txn, kept string, out *auditedWriter, takenAt int64) *ownRecords {
 	o := &ownRecords{iterator: txn.NewIterator(badger.DefaultIteratorOptions), kept: kept, out: out}
 	o.quotas = quota.Merge{TakenAt: takenAt, Put: func(key, value []byte) error { return out.record(record.QuotaKey(key), value) }}
 	o.iterator.Rewind()

@@ -9,6 +9,7 @@ import (
 
 	"sluice/limiter/longtest"
 	"sluice/raftfsm"
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/fsmtest"
 	"sluice/raftfsm/state"
 )
@@ -323,6 +324,43 @@ func TestWriteReplaced_BringsNoRetiredSigningKeyBack(t *testing.T) {
 		}
 		if keys := fsmtest.Get[[]state.SigningKey](t)(f.View.SigningKeys()); len(keys) != 2 || keys[1].ID != test.want {
 			t.Errorf("%s: the keys are %+v, want kid_1 and %s", name, keys, test.want)
+		}
+	}
+}
+
+// The result must be what the restore and a later state.AppendAudit would give, whichever side's queues stay.
+func TestWriteReplaced_HasTheEvent(t *testing.T) {
+	t.Parallel()
+	cluster := func(hook bool, events ...string) *fsmtest.Fixture {
+		f := fsmtest.Fresh(t)
+		f.Must(fsmtest.InitCluster("c"))
+		f.Must(state.RaiseLevel{Level: state.Level10})
+		if hook {
+			f.Must(state.PutWebhook{Webhook: state.Webhook{Name: "all", Events: []string{"*"}, Organizations: []string{state.AllOrganizations}}})
+		}
+		for _, id := range events {
+			f.Must(state.AppendAudit{Events: []state.AuditEvent{fsmtest.Event(id, "", "a.b", f.Now)}})
+		}
+		return f
+	}
+	backup := fsmtest.TakeSnapshot(t, cluster(true, "a", "z").FSM)
+	for name, test := range map[string]struct {
+		f      *fsmtest.Fixture
+		queued uint64
+	}{"the backup's queue": {cluster(false), 3}, "the cluster's queue": {cluster(true, "own"), 2}} {
+		f := test.f
+		event := fsmtest.Event("restored", "", "cluster.restored", f.Now)
+		with, without := replaced(t, f, backup, raftfsm.Replacement{Event: &event}), replaced(t, f, backup, raftfsm.Replacement{})
+		if err := f.FSM.Restore(fsmtest.Reader(without)); err != nil {
+			t.Fatal(err)
+		}
+		changes, _ := f.FSM.Preview(t, func(b *batch.Batch) { batch.Audit(b, []state.AuditEvent{event}) })
+		f.FSM.Overwrite(t, changes)
+		if !bytes.Equal(with, fsmtest.TakeSnapshot(t, f.FSM)) {
+			t.Errorf("%s: the snapshot with the event differs from the state after the event", name)
+		}
+		if queue, _, err := f.View.WebhookQueue("all"); queue.Queued != test.queued {
+			t.Errorf("%s: got %+v, %v, want %d queued events", name, queue, err, test.queued)
 		}
 	}
 }

@@ -23,11 +23,19 @@ const (
 // Restore replaces the state with a snapshot. It checks the snapshot, writes it into a new database, and then replaces CURRENT.
 // So a crash leaves either the old state or the new one. Reads continue meanwhile; a read that began before the switch finishes
 // on the old state. Any error also goes to Config.Fatal, because Raft would continue as if the restore had succeeded.
-func (f *FSM) Restore(source io.ReadCloser) error {
+func (f *FSM) Restore(source io.ReadCloser) error { return f.replace(source, nil) }
+
+// replace is Restore. If at is not nil, its index and term take the place of the snapshot's.
+func (f *FSM) replace(source io.Reader, at *record.Applied) error {
 	if f.failed.Load() || !f.room() {
 		return ErrFailed
 	}
-	if err := f.restore(source); err != nil {
+	err := f.restore(source, at)
+	if errors.Is(err, ErrClosed) { // the node stops, and no later entry may reach the old state
+		f.failed.Store(true)
+		return ErrClosed
+	}
+	if err != nil {
 		err = fmt.Errorf("restore snapshot: %w", err)
 		f.fail(err)
 		return err
@@ -36,7 +44,7 @@ func (f *FSM) Restore(source io.ReadCloser) error {
 	return nil
 }
 
-func (f *FSM) restore(source io.Reader) error {
+func (f *FSM) restore(source io.Reader, at *record.Applied) error {
 	old, err := f.acquire()
 	if err != nil {
 		return err
@@ -58,7 +66,7 @@ func (f *FSM) restore(source io.Reader) error {
 		return err
 	}
 	path := filepath.Join(f.config.Dir, name)
-	if err := f.build(path, r); err != nil {
+	if err := f.build(path, r, at); err != nil {
 		// What is left behind is removed at the next start in any case.
 		return errors.Join(err, os.RemoveAll(path))
 	}
@@ -104,7 +112,7 @@ func (f *FSM) clusterID(db *badger.DB) (string, error) {
 }
 
 // build writes the snapshot's records into a new database and closes it.
-func (f *FSM) build(path string, r *snapshotReader) error {
+func (f *FSM) build(path string, r *snapshotReader, at *record.Applied) error {
 	db, err := openDB(path, f.logger)
 	if err != nil {
 		return err
@@ -120,7 +128,21 @@ func (f *FSM) build(path string, r *snapshotReader) error {
 			err = fmt.Errorf("%w: header and records disagree", ErrSnapshot)
 		}
 	}
+	if err == nil && at != nil {
+		err = db.Update(func(txn *badger.Txn) error { return moveApplied(txn, *at) })
+	}
 	return errors.Join(err, db.Close())
+}
+
+// moveApplied sets the applied index and term. The log's time stays.
+func moveApplied(txn *badger.Txn, to record.Applied) error {
+	value, err := stored{txn}.Get(record.AtApplied)
+	if err != nil {
+		return err
+	}
+	before, _ := record.DecodeApplied(value) // headerOf has checked it
+	to.Time = before.Time
+	return txn.Set(record.AtApplied, to.Encode())
 }
 
 func fill(db *badger.DB, r *snapshotReader) error {

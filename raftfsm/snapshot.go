@@ -76,6 +76,9 @@ func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 	if f.failed.Load() {
 		return nil, ErrFailed
 	}
+	if err := f.refuseAmidParts(); err != nil {
+		return nil, err
+	}
 	h, err := f.acquire()
 	if err != nil {
 		return nil, fmt.Errorf("snapshot: %w", err)
@@ -100,6 +103,21 @@ func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 		return errors.Join(fmt.Errorf("persist snapshot: %w", err), sink.Cancel())
 	}
 	return sink.Close()
+}
+
+// SnapshotSize returns how many bytes a result of [FSM.Snapshot] writes. It reads all records.
+func SnapshotSize(s raft.FSMSnapshot) (int64, error) {
+	var size byteCounter
+	err := writeSnapshot(s.(*snapshot).txn, &size)
+	return int64(size), err
+}
+
+// byteCounter counts what is written to it.
+type byteCounter int64
+
+func (c *byteCounter) Write(p []byte) (int, error) {
+	*c += byteCounter(len(p))
+	return len(p), nil
 }
 
 func (s *snapshot) Release() {

@@ -128,8 +128,10 @@ func dispatch(b *batch.Batch, command state.Command) state.Result {
 		return leave(b, c)
 	case state.PutNode:
 		return putNode(b, c)
-	case state.Barrier:
+	case state.Barrier, state.StatePart:
 		return state.Result{}
+	case state.SwitchState: // the FSM itself applies a switch that follows its parts
+		return batch.Refuse(state.CodeConflict)
 	case state.UpdateOrg:
 		return updateOrg(b, c)
 	case state.DeleteOrg:

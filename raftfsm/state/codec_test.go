@@ -38,7 +38,7 @@ var samples = []state.Command{
 
 	&state.RecordKeyUse{}, &state.RevokeKeyBySecret{},
 	&state.ImportAccounts{}, &state.ReplacePassword{},
-	&state.ImportBackup{}, &state.RevokeDeletedKey{},
+	&state.ImportBackup{}, &state.RevokeDeletedKey{}, &state.StatePart{}, &state.SwitchState{},
 	&state.UseOnce{}, &state.RegisterIdentity{}, &state.SignInByIdentity{}, &state.LinkIdentity{}, &state.UnlinkIdentity{},
 	&state.StartSession{}, &state.ClaimAccount{}, &state.SetEmail{}, &state.VerifyEmail{},
 	&state.PutSettings{},

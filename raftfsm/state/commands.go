@@ -132,6 +132,9 @@ const (
 	TypeSecureAccount  uint16 = 61
 	TypeEndExchanged   uint16 = 64
 	TypeRecordIssuers  uint16 = 63
+
+	TypeStatePart   uint16 = 400
+	TypeSwitchState uint16 = 401
 )
 
 // commands has one row for each command: its type, the level that introduced it, and its traits. The row of a released command
@@ -192,6 +195,8 @@ var commands = table(
 	// What returns from a backup
 	define[ImportBackup](8, large),
 	define[RevokeDeletedKey](8, narrows|essential),
+	define[StatePart](15, large),
+	define[SwitchState](15, 0),
 
 	// API keys
 	define[CreateKey](1, large),

@@ -149,6 +149,7 @@ const (
 	Level14 = 14
 
 	// Level15 is the level of 0.15.0.
+	//   - A restore goes through the log.
 	Level15 = 15
 )
 
