@@ -2,6 +2,7 @@ package datadir
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -28,6 +29,8 @@ type RecoveryPlan struct {
 	Since     int64    `json:"since"` // Unix milliseconds
 	Backup    string   `json:"backup"`
 	At        int64    `json:"at"`
+	// Report is what the recovery has told the operator. Plans of releases up to 0.14.0 have none.
+	Report json.RawMessage `json:"report,omitempty"`
 }
 
 // CopyAside copies the log, the snapshots and the membership files into a new subdirectory, and returns its name.

@@ -10,6 +10,7 @@
 //
 //  1. Copy the log, the snapshots and the membership files aside.
 //  2. Write the plan to recovery.json. No node starts while that file exists, and a repeated command continues the same plan.
+//     The plan has the report, because the later steps destroy the state that the report describes.
 //  3. Append a state.RecoverCluster entry with the cluster's new id and the lost nodes.
 //  4. Replay the whole log and take a snapshot whose configuration is this node alone (raft.RecoverCluster).
 //  5. Write the new id to the membership files and remove recovery.json.
@@ -25,6 +26,7 @@ package recovery
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -94,6 +96,8 @@ type Recovery struct {
 	LostShares []adminapi.RatePart `json:"lost_shares"`
 	// Diverged is true if a majority had other contents than this node. Any other survivor is then the better choice.
 	Diverged bool `json:"diverged"`
+	// Incomplete is true if an earlier release has begun the recovery, and stored no report. Only the ids and Backup are then known.
+	Incomplete bool `json:"incomplete,omitempty"`
 }
 
 // recoveredStores are the opened parts of a stopped node's directory.
@@ -148,11 +152,16 @@ func Recover(ctx context.Context, cfg config.Config, o Options) (report Recovery
 	}
 	defer network.Close()
 	r := &attempt{cfg: cfg, options: o, now: now, network: network}
-	if err := o.Enter(cfg.DataDir, func(path string) error { return r.run(ctx, path) }); err != nil {
+	if err := o.Enter(cfg.DataDir, func(path string) error { return r.rehearse(ctx, path) }); err != nil {
 		return r.report, err
 	}
-	r.report.LostShares = r.lostShares()
-	return r.report, nil
+	if !r.repeated {
+		r.report.LostShares = r.lostShares()
+	}
+	if o.Apply {
+		err = o.Enter(cfg.DataDir, r.perform)
+	}
+	return r.report, err
 }
 
 // attempt is one call of [Recover].
@@ -162,25 +171,31 @@ type attempt struct {
 	now     time.Time
 	network *peer.Network
 
-	// survey sets these.
+	// rehearse sets these.
 	report   Recovery
+	repeated bool             // the recovery had begun before this attempt
 	settings []state.Settings // the stored versions
 	shares   state.LimiterState
 	level    uint64
 }
 
-// run recovers a copy of the data directory at path. With Options.Apply, it then recovers the directory itself.
-func (r *attempt) run(ctx context.Context, path string) error {
+// rehearse recovers a copy of the data directory at path.
+func (r *attempt) rehearse(ctx context.Context, path string) error {
 	err := datadir.Rehearse(ctx, path, func(scratch string) error {
 		return withStores(scratch, r.now, r.options.Logger, func(s *recoveredStores) error {
-			if err := r.survey(s); err != nil {
+			r.settings, r.shares, r.level = s.fsm.Settings(), s.fsm.Limiter(), s.fsm.Level()
+			found, err := s.survey(r.cfg, r.options, r.now)
+			if err != nil {
 				return err
 			}
-			if err := s.refuseWithLeader(ctx, r.network, &r.cfg, &r.report, r.options); err != nil {
+			r.repeated = s.begun
+			if r.report, err = s.told(found); err != nil {
 				return err
 			}
-			trial := r.report
-			if err := s.apply(&trial, r.cfg.DataDir, r.now); err != nil {
+			if err := s.refuseWithLeader(ctx, r.network, &r.cfg, &found, r.options); err != nil {
+				return err
+			}
+			if err := s.apply(&found, r.cfg.DataDir, r.now); err != nil {
 				return fmt.Errorf("the recovery has failed on a temporary copy, and nothing was changed: %w", err)
 			}
 			return nil
@@ -189,16 +204,25 @@ func (r *attempt) run(ctx context.Context, path string) error {
 	if err != nil && ctx.Err() != nil {
 		return fmt.Errorf("stopped, and nothing was changed: %w", err)
 	}
-	if err != nil || !r.options.Apply {
-		return err
-	}
+	return err
+}
+
+// perform recovers the data directory at path.
+func (r *attempt) perform(path string) error {
 	return withStores(path, r.now, r.options.Logger, func(s *recoveredStores) error {
-		if err := r.survey(s); err != nil {
+		found, err := s.survey(r.cfg, r.options, r.now)
+		if err != nil {
 			return err
 		}
-		err := s.apply(&r.report, r.cfg.DataDir, r.now)
+		found.LostShares = r.report.LostShares
+		if r.report, err = s.told(found); err != nil {
+			return err
+		}
+		err = s.apply(&found, r.cfg.DataDir, r.now)
+		r.report.Becomes, r.report.Backup, r.report.Done = found.Becomes, found.Backup, found.Done
 		switch {
 		case err == nil:
+			r.report.AppliedIndex = found.AppliedIndex
 			return nil
 		case s.begun:
 			return fmt.Errorf("%w; the recovery has begun, so repeat the command; what was there before is in %s", err, s.plan.Backup)
@@ -207,11 +231,19 @@ func (r *attempt) run(ctx context.Context, path string) error {
 	})
 }
 
-// survey notes what the recovery of these stores would do.
-func (r *attempt) survey(s *recoveredStores) (err error) {
-	r.settings, r.shares, r.level = s.fsm.Settings(), s.fsm.Limiter(), s.fsm.Level()
-	r.report, err = s.survey(r.cfg, r.options, r.now)
-	return err
+// told returns the report for the operator. That is what survey has found, unless the recovery has begun.
+func (s *recoveredStores) told(found Recovery) (Recovery, error) {
+	if !s.begun {
+		return found, nil
+	}
+	report := Recovery{Node: found.Node, Cluster: found.Cluster, Lost: found.Lost, Incomplete: s.plan.Report == nil}
+	if !report.Incomplete {
+		if err := json.Unmarshal(s.plan.Report, &report); err != nil {
+			return report, fmt.Errorf("read the report in recovery.json: %w", err)
+		}
+	}
+	report.Becomes, report.Backup = found.Becomes, found.Backup
+	return report, nil
 }
 
 // withStores calls work with the open stores of the data directory at path.
@@ -266,6 +298,9 @@ func (s *recoveredStores) apply(report *Recovery, dataDir string, now time.Time)
 	plan := &s.plan
 	if !s.begun {
 		if plan.Committed, plan.Since, err = s.committed(); err != nil {
+			return err
+		}
+		if plan.Report, err = json.Marshal(report); err != nil {
 			return err
 		}
 		name, err := s.data.CopyAside(now)
@@ -368,6 +403,7 @@ func openRecovered(dataDir string, now time.Time, log *slog.Logger) (_ *recovere
 	if s.fsm, err = datadir.OpenState(raftfsm.Config{Dir: path, Logger: log.With("component", "state"), Fatal: fatal}); err != nil {
 		return nil, err
 	}
+	s.fsm.UseLog(s.log)
 	if err := s.snaps.Prepare(s.log, 0, nil); err != nil { // a recovery restores the snapshot whatever the state holds
 		return nil, fmt.Errorf("%w: recover from another node, or restore a backup", err)
 	}

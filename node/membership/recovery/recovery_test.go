@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
+
 	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
@@ -183,6 +185,51 @@ func TestRecover_TheLostComeBack(t *testing.T) {
 	}
 }
 
+func TestRecover_RepeatedReportsWhatThePreviewDid_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	c := nodetest.Start(t, 3)
+	nodetest.MustRegister(t, c.Members[0].Node, "anna")
+	for i := range c.Members {
+		c.Stop(i)
+	}
+	m, now := c.Members[0], time.Now()
+	options := node.RecoverOptions{Now: func() time.Time { return now }, Logger: slog.New(slog.DiscardHandler)}
+	preview, err := node.Recover(m.Config, options)
+	if err != nil || len(preview.LostShares) == 0 || len(preview.Members) != 3 || !preview.Quotas {
+		t.Fatalf("the preview is %+v, %v", preview, err)
+	}
+	// The directory itself is entered last. One of the recovery's last writes then fails.
+	obstacle, entered := filepath.Join(m.Dir, "formation.json.new"), 0
+	options.Apply = true
+	options.Enter = func(dir string, work func(string) error) error {
+		if entered++; entered == 3 {
+			if err := os.MkdirAll(filepath.Join(obstacle, "full"), 0o700); err != nil {
+				return err
+			}
+		}
+		return work(dir)
+	}
+	if _, err := node.Recover(m.Config, options); err == nil || !strings.Contains(err.Error(), "the recovery has begun") {
+		t.Fatalf("got %v, want an interrupted recovery", err)
+	}
+	if err := os.RemoveAll(obstacle); err != nil {
+		t.Fatal(err)
+	}
+	now = now.Add(time.Hour)
+	for _, apply := range []bool{false, true} {
+		options.Apply = apply
+		got, err := node.Recover(m.Config, options)
+		if err != nil || got.Done != apply || got.Becomes == "" || got.Backup == "" {
+			t.Fatalf("got %+v, %v", got, err)
+		}
+		got.Done, got.Becomes, got.Backup, got.AppliedIndex = false, "", "", preview.AppliedIndex
+		if diff := cmp.Diff(preview, got); diff != "" {
+			t.Errorf("with Apply %t (-preview +repeated):\n%s", apply, diff)
+		}
+	}
+}
+
 // A recovery that is cut off is gone on with, wherever it was, and no node starts in between.
 func TestRecover_CutOff_Long(t *testing.T) {
 	longtest.Skip(t)
@@ -239,7 +286,7 @@ func TestRecover_CutOff_Long(t *testing.T) {
 			t.Fatalf("cut off %s, the node starts: %v", cut, err)
 		}
 		r := recovered(t, c, 0, time.Time{})
-		if !r.Done || r.Becomes != becomes || r.Backup != "elsewhere" {
+		if !r.Done || r.Becomes != becomes || r.Backup != "elsewhere" || !r.Incomplete || !r.SharesFrom.IsZero() || r.LostShares != nil {
 			t.Errorf("cut off %s: %+v", cut, r)
 		}
 	}

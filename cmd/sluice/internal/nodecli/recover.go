@@ -52,8 +52,8 @@ func (c *RecoverCommand) Run(ctx context.Context, env shell.Env) error {
 	return writeRecovery(stdout, recovery)
 }
 
-func writeRecovery(w io.Writer, r recovery.Recovery) error {
-	fmt.Fprintf(w, "node %s of the cluster %s\n", r.Node, r.Cluster)
+// writeFindings says what the recovery has found, and what it costs.
+func writeFindings(w io.Writer, r recovery.Recovery) {
 	fmt.Fprintf(w, "its log ends with entry %d of term %d; of several nodes that are left, recover the one with the highest term, and of those the one with the last entry\n", r.LastIndex, r.LastTerm)
 	if r.Diverged {
 		fmt.Fprintln(w, "! this node's data differed from that of the majority, so it may be missing a revocation or a grant: recover any other node instead, if one is left")
@@ -87,6 +87,15 @@ func writeRecovery(w io.Writer, r recovery.Recovery) error {
 	}
 	if r.Quotas && len(r.Lost) > 0 {
 		fmt.Fprintln(w, "> once the node runs, `sluice limits restore` gives the lost shares back, and says by how much limits can then be exceeded")
+	}
+}
+
+func writeRecovery(w io.Writer, r recovery.Recovery) error {
+	fmt.Fprintf(w, "node %s of the cluster %s\n", r.Node, r.Cluster)
+	if r.Incomplete {
+		fmt.Fprintln(w, "> an earlier version has begun this recovery, and kept no figures: once the node runs, `sluice cluster status` shows which shares are lost")
+	} else {
+		writeFindings(w, r)
 	}
 	lines := []string{
 		"What the others acknowledged and this node never got is gone, revocations among it. Nothing was changed.",
