@@ -409,7 +409,7 @@ func (n *Node) form(ctx context.Context) error {
 	k, err := n.replica.Start(consensus.StartConfig{
 		ClusterID: found.ClusterID, Dir: dir, Raft: n.cfg.Raft, Bootstrap: found.Bootstrap, Member: found.Member,
 		BeforePropose: n.membership.MayCommit, Fatal: n.opts.fatal, Wrap: n.opts.logs, Peers: n.knownPeers,
-		Resume: n.cfg.ServesWithoutLeader(), SeenAt: seenAt,
+		Resume: n.cfg.ServesWithoutLeader(), SeenAt: seenAt, Diverged: n.contents.Diverge,
 	})
 	if err != nil {
 		return n.data.ExplainDamage(err)

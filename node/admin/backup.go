@@ -150,7 +150,8 @@ func (a *Server) restore(w http.ResponseWriter, r *http.Request) error {
 		// Raft may take its time from here on; the answer itself is small.
 		return errors.Join(control.SetReadDeadline(time.Time{}), control.SetWriteDeadline(time.Now().Add(adminhttp.ChangeTimeout)))
 	}
-	restored, err := a.backups.Restore(r.Context(), adminhttp.Operator(r), options, body, received, func(warning string) { warnEarly(w, r, warning) })
+	warn := func(warning string) { warnEarly(w, r, warning) }
+	restored, err := a.backups.Restore(r.Context(), adminhttp.Operator(r), options, body, received, warn, progressOf(w, r))
 	if err != nil {
 		return err
 	}

@@ -50,6 +50,7 @@ func (a *Server) raiseLevel(w http.ResponseWriter, r *http.Request, need uint64)
 		return err
 	}
 	w.Header().Set(adminapi.LevelRaisedHeader, strconv.FormatUint(a.fsm.Level(), 10))
+	progressOf(w, r)("the level is raised") // the final response may never arrive
 	by, event := adminhttp.Operator(r), a.membership.LevelEvent(have, "call", r.Pattern)
 	event.ActorID, event.IP, event.UserAgent = by.Name, by.Address, web.Printable(by.UserAgent)
 	a.membership.Record(ctx, event)

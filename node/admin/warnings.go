@@ -17,6 +17,20 @@ func warnEarly(w http.ResponseWriter, r *http.Request, warning string) {
 	}
 }
 
+// progressOf returns a function that tells the client of each new step, if the client has asked for that.
+func progressOf(w http.ResponseWriter, r *http.Request) func(step string) {
+	last := ""
+	return func(step string) {
+		if step == last || r.Header.Get(adminapi.ProgressHeader) != "1" || !r.ProtoAtLeast(1, 1) {
+			return
+		}
+		last = step
+		w.Header().Set(adminapi.ProgressHeader, step)
+		w.WriteHeader(http.StatusEarlyHints)
+		w.Header().Del(adminapi.ProgressHeader)
+	}
+}
+
 // withWarnings puts a call's warnings into the headers of its response.
 func (a *Server) withWarnings(next adminhttp.Handler) adminhttp.Handler {
 	return func(w http.ResponseWriter, r *http.Request) error {

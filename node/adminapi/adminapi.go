@@ -40,6 +40,10 @@ const WarningHeader = web.HeaderWarning
 // interim response with the status 103, which some clients and proxies cannot read.
 const EarlyWarningsHeader = "Sluice-Early-Warnings"
 
+// ProgressHeader with the value 1 asks for interim responses with the status 103. In those, it names the current step for people.
+// They have the other headers so far too, such as [LevelRaisedHeader].
+const ProgressHeader = "Sluice-Progress"
+
 // Role is a caller's level of access to the admin listener. Each role includes the lower ones.
 type Role int
 

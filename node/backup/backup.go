@@ -10,7 +10,7 @@
 //
 // # Restores
 //
-// A restore changes nothing until the whole backup is on the disk and checked. Raft distributes the result like any snapshot.
+// A restore changes nothing until the whole backup is on the disk and checked. The log then carries a snapshot to all nodes.
 // That snapshot is not the backup itself: shares, horizon and resets must keep their current values, or limits would be exceeded.
 // So the leader stops proposing and merges the backup with its own state. Followers cannot do the merge, because their state may
 // be older. The node that received the file becomes the leader, which is cheaper than forwarding the file.

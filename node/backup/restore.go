@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -34,11 +33,14 @@ import (
 //  2. The horizon is raised, so that limits go on deciding while nothing can be committed.
 //  3. The leader blocks proposals, so that no more reach Raft. A barrier waits until the earlier ones are applied.
 //  4. The backup is merged with what stays the cluster's own as of that moment (raftfsm.Moment.WriteReplaced).
-//  5. Raft takes the result as a snapshot, installs it here and on the followers, and a first entry after it is committed.
+//     The result also has the restore's audit event.
+//  5. The result goes through the log in parts, and one last entry switches every node to it (consensus.Raft.ReplaceState).
 //
-// Step 5 fails if the term has changed since step 3, because another leader's entries would be lost. Before that step,
-// a crash or an error leaves the accounts unchanged. Every node stores the snapshot before using it. If the leader dies halfway,
-// the cluster has either all of the backup or none of it.
+// Step 5 fails if the leader or the members have changed since step 3. Until its last entry, a crash or an error leaves the accounts
+// unchanged. So the cluster has either all of the backup or none of it.
+//
+// Below level 15, and with one member, Raft installs the result as a snapshot instead. A leader that fails then can be left
+// with the backup alone. It notices that at the next leader's first append, and refuses requests.
 const (
 	// minRestoreTime and membership.MaxRestoreTime bound how far ahead the horizon is put, and with it how long a restore may take from there
 	// on: a second more for each restoreRate bytes of the backup. The call itself has restoreTimeout.
@@ -96,7 +98,7 @@ func restoreWithin(size int64) time.Duration {
 }
 
 // restore installs a checked backup in the cluster, and completes how. This node must be the leader.
-func (sv *Service) restore(ctx context.Context, file *os.File, contents raftfsm.Contents, how *raftfsm.Replacement) error {
+func (sv *Service) restore(ctx context.Context, file *os.File, contents raftfsm.Contents, how *raftfsm.Replacement, progress func(string)) error {
 	info, err := file.Stat()
 	if err != nil {
 		return err
@@ -115,9 +117,14 @@ func (sv *Service) restore(ctx context.Context, file *os.File, contents raftfsm.
 		}
 	}
 	if _, err := k.ProposeHere(ctx, sv.clock(), state.Horizon{Until: sv.clock().Add(within).UnixMilli(), Leader: sv.self}); err != nil {
-		return fmt.Errorf("raise horizon: %w", err)
+		return consensus.Unchanged(err)
 	}
-	return k.ReplaceState(ctx, func() (*os.File, error) { return sv.mergeBackup(file, contents, how) }, dropFile)
+	merge := func() (*os.File, error) { return sv.mergeBackup(file, contents, how) }
+	if err := k.ReplaceState(ctx, consensus.Replacement{Prepare: merge, Drop: dropFile, Progress: progress}); err != nil {
+		return err
+	}
+	sv.membership.Spread(ctx, sv.fsm.AppliedIndex())
+	return nil
 }
 
 // reopen reads a received backup from its beginning.
@@ -156,15 +163,7 @@ func (sv *Service) mergeBackup(file *os.File, contents raftfsm.Contents, how *ra
 	if err := m.WriteReplaced(merged, from, *how); err != nil {
 		return nil, err
 	}
-	// Check first: Raft ends the process if it cannot restore a snapshot that it has accepted.
-	if _, err := merged.Seek(0, io.SeekStart); err != nil {
-		return nil, err
-	}
-	if err := raftfsm.CheckSnapshot(bufio.NewReaderSize(merged, 1<<20)); err != nil {
-		return nil, err
-	}
-	_, err = merged.Seek(0, io.SeekStart)
-	return merged, err
+	return merged, nil
 }
 
 // mayRestore refuses a restore whatever its backup holds.
@@ -213,8 +212,9 @@ const restoreTimeout = 9 * time.Minute
 
 // Restore reads an unencrypted backup from body, checks it and brings it into the cluster. This node becomes the leader for
 // that. received is called once all of body was read. If settings differ from the backup's, warn is called before anything changes.
+// progress gets a few words about the current step.
 func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options RestoreOptions, body io.Reader, received func() error,
-	warn func(string)) (*adminapi.Restored, error) {
+	warn, progress func(string)) (*adminapi.Restored, error) {
 	// Before the transfer, and again after it.
 	if err := sv.mayRestore(options); err != nil {
 		return nil, err
@@ -246,8 +246,9 @@ func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options Res
 	}
 	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
+	progress("comparing the backup with the cluster")
 	if err := sv.replica.UpToDate(ctx); err != nil {
-		return nil, err
+		return nil, consensus.Unchanged(err)
 	}
 	if err := sv.mayRestore(options); err != nil {
 		return nil, err
@@ -275,7 +276,11 @@ func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options Res
 	}
 	if sv.replica.LeaderID() != sv.self {
 		// The leader merges the backup, and the file is on this node.
-		if _, err := sv.membership.TransferLeader(ctx, by, adminapi.TransferLeader{Node: sv.self}); err != nil {
+		_, err := sv.membership.TransferLeader(ctx, by, adminapi.TransferLeader{Node: sv.self})
+		if errors.Is(err, state.ErrUnknown) { // that concerns only the leadership
+			return nil, consensus.Unchanged(errors.New("this node has not become the leader"))
+		}
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -287,19 +292,24 @@ func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options Res
 	if options.RevokeSessions {
 		how.EndSessionsAt = sv.clock().UnixMilli()
 	}
-	sv.log.Warn("restoring a backup", "component", "backup", "of", header.ClusterID, "index", header.Index, "made", header.CreatedAt)
-	if err := sv.restore(ctx, file, contents, &how); err != nil {
-		sv.log.Error("backup not restored", "component", "backup", "error", err)
-		return nil, err
-	}
-	sv.log.Warn("backup restored", "component", "backup", "of", header.ClusterID, "index", header.Index)
 	event := membership.OperatorEvent("cluster.restored", sv.self, sv.clock(), "from", header.ClusterID, "index", strconv.FormatUint(header.Index, 10),
 		"made_at", header.CreatedAt.Format(time.RFC3339), "sessions_ended", strconv.FormatBool(options.RevokeSessions))
 	if restored.Lost != nil {
 		event.Detail = append(event.Detail, state.Pair{Name: "lost", Value: restored.Lost.String()})
 	}
 	event.ActorID, event.IP = by.Name, by.Address
-	sv.membership.Record(ctx, event)
+	how.Event = &event
+	sv.log.Warn("restoring a backup", "component", "backup", "of", header.ClusterID, "index", header.Index, "made", header.CreatedAt)
+	err = sv.restore(ctx, file, contents, &how, progress)
+	if errors.Is(err, state.ErrUnknown) {
+		sv.log.Error("the outcome of the restore is unknown", "component", "backup", "error", err)
+		return nil, err
+	}
+	if err != nil {
+		sv.log.Error("backup not restored", "component", "backup", "error", err)
+		return nil, err
+	}
+	sv.log.Warn("backup restored", "component", "backup", "of", header.ClusterID, "index", header.Index)
 	restored.SigningKeysKept = how.KeepSigningKeys
 	if restored.SettingsConflicts != nil && sv.settings.ReplaceRestored(ctx, contents.Settings) {
 		restored.SettingsConflicts = nil

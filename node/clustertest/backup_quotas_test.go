@@ -43,8 +43,14 @@ func (c checker) wantLeft(m *nodetest.Member, key string, limit, units int) {
 func TestRestore_KeepsQuotasDebtsAndUsage_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
+	t.Run("into one node", func(t *testing.T) { restoreQuotas(t, 1) })
+	t.Run("into three", func(t *testing.T) { restoreQuotas(t, 3) })
+}
+
+func restoreQuotas(t *testing.T, nodes int) {
+	t.Parallel()
 	secret := nodetest.WithSecretsKey(node.Secret(node.NewSecret()))
-	source, target := nodetest.Start(t, 2, secret), nodetest.Start(t, 1, secret).Members[0]
+	source, target := nodetest.Start(t, 2, secret), nodetest.Start(t, nodes, secret).Members[0]
 	for _, m := range append(source.Members, target) {
 		nodetest.WaitFor(t, "the level of quotas", func() error {
 			if level := m.Node.State().Level(); level != state.Level {

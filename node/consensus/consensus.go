@@ -154,6 +154,8 @@ type StartConfig struct {
 
 	// Peers returns the ids or addresses of the nodes to ask if this node's snapshots are damaged.
 	Peers func() []string
+	// Diverged is called if this node's snapshot, which ends at index, was never committed. It may be called repeatedly.
+	Diverged func(index uint64)
 	// BeforePropose is called before a command enters the log. Its error refuses the command.
 	BeforePropose func(ctx context.Context, r *Raft, envelope []byte) error
 	Fatal         func(error)             // ends the process after a failed write; nil for the log store's default
@@ -173,7 +175,7 @@ func (rp *Replica) Start(c StartConfig) (*Raft, error) {
 		fsm: rp.fsm, log: rp.log, time: rp.time, disks: rp.disks, end: rp.fail, fenced: &rp.fenced, room: rp.maySendSnapshot,
 		stream: rp.network.RaftStream(c.ClusterID, &rp.fenced),
 		cut:    func(id string) { rp.network.CutRaft(c.ClusterID, id) },
-		resume: c.Resume, seenAt: c.SeenAt,
+		resume: c.Resume, seenAt: c.SeenAt, freeAt: rp.freeAt, diverged: c.Diverged,
 		hangUp: rp.network.HangUpRaft,
 		fetch: func(into raft.SnapshotStore, minIndex uint64) error {
 			return rp.fetchSnapshot(into, c.Peers(), minIndex)

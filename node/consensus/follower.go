@@ -20,7 +20,8 @@ import (
 // later leader can remove those, and Raft then rejects the call for its term.
 type followerGuard struct {
 	log       *logstore.Store
-	snapshots raft.SnapshotStore
+	snapshots *Snapshots
+	diverged  func(index uint64) // see StartConfig
 }
 
 // admit reports whether Raft should get the call, which it may change. Otherwise the guard answers the call.
@@ -28,6 +29,7 @@ func (g followerGuard) admit(call raft.RPC) bool {
 	switch args := call.Command.(type) {
 	case *raft.AppendEntriesRequest:
 		args.LeaderCommitIndex = min(args.LeaderCommitIndex, args.PrevLogEntry+uint64(len(args.Entries)))
+		g.checkSnapshot(args)
 		g.skipCompacted(args)
 	case *raft.InstallSnapshotRequest:
 		term, err := g.log.GetUint64([]byte(keyCurrentTerm))
@@ -41,6 +43,24 @@ func (g followerGuard) admit(call raft.RPC) bool {
 		return false
 	}
 	return true
+}
+
+// checkSnapshot reports this node's newest snapshot if the leader's log has another entry where that ends. A leader has every
+// committed entry, so the snapshot is that of Raft's own restore, whose leader failed before a majority had it. Raft would apply
+// the new leader's entries on top of it, or reject them forever.
+func (g followerGuard) checkSnapshot(args *raft.AppendEntriesRequest) {
+	own := g.snapshots.end.Load()
+	if own == nil || own.index < args.PrevLogEntry || own.index > args.PrevLogEntry+uint64(len(args.Entries)) {
+		return
+	}
+	leaders := args.PrevLogTerm
+	if own.index > args.PrevLogEntry {
+		leaders = args.Entries[own.index-args.PrevLogEntry-1].Term
+	}
+	term, err := g.log.GetUint64([]byte(keyCurrentTerm))
+	if err == nil && leaders != own.term && args.Term >= term { // a deposed leader may lack committed entries
+		g.diverged(own.index)
+	}
 }
 
 // skipCompacted removes the part of an append that lies below the log, if this node has that part in a snapshot.

@@ -75,6 +75,19 @@ func TestFollower_RejectsAnAppendThatContradictsItsSnapshot(t *testing.T) {
 		if answer := f.tryAppend(t, 3, log, previous, 8); answer.Success {
 			t.Errorf("the append after entry %d was accepted, want a rejection", previous)
 		}
+		if got, covers := f.divergedAt.Swap(0), previous <= 5; (got == 5) != covers {
+			t.Errorf("the append after entry %d has reported the snapshot at %d, want a report exactly if it shows entry 5", previous, got)
+		}
+	}
+}
+
+// An entry may be committed long after its own term, and a leader in between may have had another one.
+func TestFollower_ADeposedLeaderSaysNothingAboutItsSnapshot(t *testing.T) {
+	t.Parallel()
+	f, common := startFollower(t), newLeaderLog().with(t, 2, 4)
+	f.install(t, 4, common.with(t, 2, 5))
+	if answer := f.tryAppend(t, 3, common.with(t, 3, 6), 4, 0); answer.Success {
+		t.Error("the append of a deposed leader was accepted, want a rejection")
 	}
 }
 
@@ -139,7 +152,8 @@ type follower struct {
 	*Raft
 	peer         *raft.NetworkTransport
 	address      raft.ServerAddress
-	failingWrite atomic.Int32 // counts down to the write of a term or a vote that fails
+	failingWrite atomic.Int32  // counts down to the write of a term or a vote that fails
+	divergedAt   atomic.Uint64 // the index of a snapshot that was reported as never committed; a test that expects one resets it
 }
 
 func openState(t *testing.T) *raftfsm.FSM {
@@ -169,14 +183,20 @@ func startFollower(t *testing.T) *follower {
 	f.Raft, err = openConsensus(consensusConfig{
 		self: "f", dir: dir, raft: settings, stream: cuttableStream{Listener: listener}, fsm: openState(t), log: log, bootstrap: formation,
 		disks: NewDisks(StorageSettings{}, ReadDiskSpace, dir, dir, dir, log), fenced: new(atomic.Bool), cut: func(string) {},
-		time: clustertime.New(time.Now, clustertime.NewPeers(time.Now), time.Second),
-		wrap: func(inner LogStore) LogStore { return failingStore{inner, &f.failingWrite} },
-		end:  func(err error) { t.Errorf("the node ends: %v", err) },
+		time:     clustertime.New(time.Now, clustertime.NewPeers(time.Now), time.Second),
+		wrap:     func(inner LogStore) LogStore { return failingStore{inner, &f.failingWrite} },
+		end:      func(err error) { t.Errorf("the node ends: %v", err) },
+		diverged: f.divergedAt.Store,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { f.Close() })
+	t.Cleanup(func() {
+		f.Close()
+		if index := f.divergedAt.Load(); index != 0 {
+			t.Errorf("the snapshot at %d counts as never committed, want no such report", index)
+		}
+	})
 	return f
 }
 

@@ -201,9 +201,10 @@ func startRelayed(t *testing.T) []*relayedNode {
 		n.Raft, err = openConsensus(consensusConfig{
 			self: formation.Members[i].ID, dir: dir, raft: settings, stream: stream, fsm: fsm, log: log, bootstrap: formation,
 			disks: NewDisks(StorageSettings{}, ReadDiskSpace, dir, dir, dir, log), fenced: new(atomic.Bool), cut: func(string) {},
-			time: clustertime.New(time.Now, clustertime.NewPeers(time.Now), time.Second),
-			wrap: func(inner LogStore) LogStore { return delayedLog{inner, &n.beforeWrite} },
-			room: func(string, int64) error { return nil },
+			time:     clustertime.New(time.Now, clustertime.NewPeers(time.Now), time.Second),
+			wrap:     func(inner LogStore) LogStore { return delayedLog{inner, &n.beforeWrite} },
+			room:     func(string, int64) error { return nil },
+			diverged: func(index uint64) { t.Errorf("the snapshot at %d counts as never committed", index) },
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -2,11 +2,13 @@ package consensus
 
 import (
 	"io"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"sluice/authapi/histogram"
+	"sluice/raftfsm"
 )
 
 // raftTimes holds the durations of Raft's disk operations. Wrappers measure them, because the state machine must not read a
@@ -44,7 +46,11 @@ func (f measuredFSM) Apply(entry *raft.Log) any {
 
 // ApplyBatch implements raft.BatchingFSM.
 func (f measuredFSM) ApplyBatch(entries []*raft.Log) []any {
-	defer since(f.times.applies, time.Now())
+	times := f.times.applies
+	if slices.ContainsFunc(entries, raftfsm.IsSwitch) {
+		times = f.times.restores
+	}
+	defer since(times, time.Now())
 	return f.watchedState.ApplyBatch(entries)
 }
 

@@ -51,6 +51,9 @@ func isHeartbeat(args *raft.AppendEntriesRequest) bool {
 // Raft doubles its pause after each failed append, up to ten seconds, and a restarted node would wait that long for the log.
 // So would a follower that has rejected entries because its disk was full. It gets a fixed pause instead.
 func (t raftTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if t.appendParts(id, target, args, resp) {
+		return nil
+	}
 	shorten(args)
 	if isHeartbeat(args) {
 		return t.heartbeat(id, target, args, resp)
@@ -63,6 +66,20 @@ func (t raftTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress
 		resp.NoRetryBackoff = true
 	}
 	return err
+}
+
+// appendParts sends the [leadingParts] until one fails, and reports whether the follower has stored any. args then ends with those.
+func (t raftTransport) appendParts(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (stored bool) {
+	all := args.Entries
+	for i, call := range leadingParts(args) {
+		var answer raft.AppendEntriesResponse
+		err := t.NetworkTransport.AppendEntries(id, target, call, &answer)
+		if err != nil || !answer.Success {
+			break
+		}
+		args.Entries, *resp, stored = all[:i+1], answer, true
+	}
+	return stored
 }
 
 // heartbeat sends a heartbeat and records the answer.
@@ -141,6 +158,10 @@ func (p *raftPipeline) send(args *raft.AppendEntriesRequest, resp *raft.AppendEn
 // AppendEntries implements raft.AppendPipeline. If sending takes too long, it closes the pipeline, and Raft opens a new one. If
 // the follower confirms that it knows everything, the call returns only when the sender's rest ends.
 func (p *raftPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	if calls := leadingParts(args); len(calls) > 0 {
+		args.Entries = args.Entries[:len(calls)]
+		return p.appendParts(calls)
+	}
 	shorten(args)
 	p.mu.Lock()
 	timer := p.closeIfStuck()
@@ -151,4 +172,19 @@ func (p *raftPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft
 		p.pacer.rest(args)
 	}
 	return future, err
+}
+
+// appendParts sends the calls of [leadingParts], and returns the future of the last one.
+func (p *raftPipeline) appendParts(calls []*raft.AppendEntriesRequest) (future raft.AppendFuture, err error) {
+	for _, call := range calls {
+		p.mu.Lock()
+		timer := p.closeIfStuck()
+		future, err = p.send(call, new(raft.AppendEntriesResponse))
+		timer.Stop()
+		p.mu.Unlock()
+		if err != nil {
+			return nil, err
+		}
+	}
+	return future, nil
 }

@@ -59,6 +59,8 @@ type consensusConfig struct {
 	end           func(error)             // ends the node
 	hangUp        func()                  // ends the connections that Raft has accepted
 	room          func(id string, size int64) error
+	freeAt        func(ctx context.Context, id string) (int64, error) // asks a member for its free space
+	diverged      func(index uint64)                                  // see StartConfig
 	time          *clustertime.Clock
 	fenced        *atomic.Bool                                         // nothing is dialled for Raft while it is set
 	fetch         func(into raft.SnapshotStore, minIndex uint64) error // gets a snapshot from a peer
@@ -77,6 +79,9 @@ type Raft struct {
 
 	snapshots     *Snapshots
 	sinceSnapshot atomic.Int64 // bytes of entries: see countingFSM
+	parts         *spentParts
+	partsLog      *partsLog
+	freeAt        func(ctx context.Context, id string) (int64, error) // see consensusConfig
 
 	beforePropose func(ctx context.Context, r *Raft, envelope []byte) error
 
@@ -149,6 +154,8 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 			err = errors.Join(err, store.Close())
 		}
 	}()
+	parts := &partsLog{LogStore: store}
+	cfg.fsm.UseLog(parts)
 	hlog := logging.NewHCLog(cfg.log, "raft")
 	files, err := OpenSnapshots(cfg.dir, cfg.log)
 	if err != nil {
@@ -220,6 +227,7 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 		notify: make(chan bool, 1), observed: make(chan raft.Observation, 256), stop: make(chan struct{}),
 		contactLost: make(map[string]time.Time), pacer: new(idlePacer), appends: &cfg.disks.appends, snapshots: files,
 		commits: commits, resumable: resumable, rebuilt: rebuilt && !resumable,
+		parts: &spentParts{ended: make(chan struct{}, 1)}, partsLog: parts, freeAt: cfg.freeAt,
 		fenced: cfg.fenced, cut: cfg.cut, end: cfg.end, maxTransfer: c.ElectionTimeout + raftTimeout + transferSlack,
 	}
 	var logs LogStore = store
@@ -240,7 +248,7 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 		MaxPool:               maxPool,
 		Timeout:               raftTimeout,
 	})
-	trans := newMainLoopTransport(outgoing, followerGuard{store, files})
+	trans := newMainLoopTransport(outgoing, followerGuard{store, files, cfg.diverged})
 	defer func() {
 		if err != nil {
 			trans.Close()
@@ -257,7 +265,7 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 			return nil, fmt.Errorf("bootstrap raft: %w", err)
 		}
 	}
-	counted := countingFSM{recordingFSM{measuredFSM{watchedState{FSM: cfg.fsm, disks: cfg.disks}, r.times}, commits}, &r.sinceSnapshot}
+	counted := countingFSM{recordingFSM{measuredFSM{watchedState{FSM: cfg.fsm, disks: cfg.disks}, r.times}, commits}, &r.sinceSnapshot, r.parts}
 	fsm := orderedFSM{counted, newSnapshotOrder()}
 	if r.raft, err = raft.NewRaft(c, fsm, measuredLog{watched, r.times}, &orderedVotes{StableStore: watched}, snaps, trans); err != nil {
 		return nil, fmt.Errorf("start raft: %w", err)
@@ -473,6 +481,7 @@ func (r *Raft) shutdown() error {
 // Close stops Raft and closes the log. The FSM and the stream layer are the caller's.
 func (r *Raft) Close() error {
 	r.closeOnce.Do(func() {
+		r.partsLog.closed.Store(true)
 		err := r.shutdown()
 		r.raft.DeregisterObserver(r.observer)
 		close(r.stop)

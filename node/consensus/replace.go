@@ -11,33 +11,85 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sluice/node/peer"
+	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
 
-// ReplaceState makes a snapshot the state of all nodes, as the leader. It stops all proposals, waits until the earlier ones are
-// applied, and then calls prepare for the snapshot. drop gets that file once Raft is done with it, which may be after the return.
-func (r *Raft) ReplaceState(ctx context.Context, prepare func() (*os.File, error), drop func(*os.File)) error {
-	term := r.raft.CurrentTerm()
+// Replacement is what [Raft.ReplaceState] needs. All fields are required.
+type Replacement struct {
+	// Prepare writes the snapshot. It is called once all earlier proposals are applied.
+	Prepare func() (*os.File, error)
+	// Drop gets that file once Raft is done with it, which may be after ReplaceState has returned.
+	Drop func(*os.File)
+	// Progress gets a few words about the current step, on the caller's goroutine.
+	Progress func(step string)
+}
+
+// prepare returns the snapshot, at its beginning, and its size.
+func (with Replacement) prepare() (*os.File, int64, error) {
+	with.Progress("merging the backup with the cluster's state")
+	merged, err := with.Prepare()
+	if err != nil {
+		return nil, 0, err
+	}
+	info, err := merged.Stat()
+	if err == nil {
+		_, err = merged.Seek(0, io.SeekStart)
+	}
+	if err != nil {
+		with.Drop(merged)
+		return nil, 0, err
+	}
+	return merged, info.Size(), nil
+}
+
+// ReplaceState makes a snapshot the state of all nodes, as the leader. It blocks all proposals meanwhile. Only state.ErrUnknown
+// leaves the outcome open.
+//
+// The snapshot goes through the log (switch.go). A cluster of one member needs no such care, and saves the disk space. Members below
+// level 15 know only Raft's own restore, which replaces the leader's state before any follower has it.
+func (r *Raft) ReplaceState(ctx context.Context, with Replacement) error {
 	if !r.setRestoring(true) {
 		return &peer.RefusedError{Reason: "another backup is being restored"}
 	}
 	defer r.setRestoring(false)
-	if err := r.await(ctx, r.raft.Barrier(enqueueTimeout)); err != nil {
-		return Classify(err) // in either case nothing of the backup is in the log
+	servers, err := r.Servers()
+	if err != nil {
+		return Unchanged(err)
 	}
-	merged, err := prepare()
+	if len(servers) > 1 && r.fsm.Level() >= state.Level15 {
+		return r.switchState(ctx, with)
+	}
+	return r.installState(ctx, with)
+}
+
+// Unchanged returns the error of a restore that has failed before the step that takes effect. It keeps only the text of cause, whose
+// own outcome may be unknown.
+func Unchanged(cause error) error {
+	return fmt.Errorf("%w: %w", state.ErrUnavailable, errors.New(peer.RootCause(cause).Error()))
+}
+
+// installState is ReplaceState by Raft's own restore. Proposals are blocked.
+func (r *Raft) installState(ctx context.Context, with Replacement) error {
+	term := r.raft.CurrentTerm()
+	if err := r.await(ctx, r.raft.Barrier(enqueueTimeout)); err != nil {
+		return Unchanged(err)
+	}
+	merged, size, err := with.prepare()
 	if err != nil {
 		return err
 	}
-	info, err := merged.Stat()
-	if err == nil {
-		err = ctx.Err()
+	// Raft ends the process if it cannot restore a snapshot that it has accepted.
+	err = raftfsm.CheckSnapshot(io.NewSectionReader(merged, 0, size))
+	if err == nil && ctx.Err() != nil {
+		err = Unchanged(context.Cause(ctx))
 	}
 	if err != nil {
-		drop(merged)
-		return fmt.Errorf("%w: %w", state.ErrUnavailable, err)
+		with.Drop(merged)
+		return err
 	}
-	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: r.fsm.AppliedIndex(), Term: term, Size: info.Size()}
+	with.Progress("switching to the backup")
+	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: r.fsm.AppliedIndex(), Term: term, Size: size}
 	guarded := &guardedReader{source: merged, node: r, term: term}
 	// Raft changes nothing before its first read. After that read proposals can be allowed again, because they queue
 	// behind the restore.
@@ -45,23 +97,23 @@ func (r *Raft) ReplaceState(ctx context.Context, prepare func() (*os.File, error
 	done := make(chan error, 1)
 	go func() {
 		err := r.raft.Restore(meta, guarded, 0)
-		drop(merged)
+		with.Drop(merged)
 		done <- err
 	}()
 	select {
 	case err = <-done:
 	case <-ctx.Done():
-		return fmt.Errorf("%w: %w", state.ErrUnknown, context.Cause(ctx))
+		return state.Unknown(context.Cause(ctx))
 	case <-r.stop:
-		return fmt.Errorf("%w: stopping", state.ErrUnknown)
+		return state.Unknown(raft.ErrRaftShutdown)
 	}
 	switch {
 	case err == nil:
 		return nil
-	case guarded.refused.Load(), errors.Is(err, raft.ErrNotLeader):
-		return peer.ErrNotLeader
+	case guarded.ended.Load(): // even raft.ErrNotLeader may then be about the entry that follows the snapshot
+		return state.Unknown(err)
 	}
-	return fmt.Errorf("%w: %w", state.ErrUnknown, err)
+	return Unchanged(err)
 }
 
 // setRestoring blocks or allows proposals, and reports whether that is a change.
@@ -78,18 +130,22 @@ func (r *Raft) setRestoring(on bool) bool {
 // guardedReader fails if the term has changed since proposals were blocked, or if the restore was abandoned before the first read.
 // Raft reads from its leader loop, so no new leader or proposal can come between the check and the end of the reading.
 type guardedReader struct {
-	source           io.Reader
-	node             *Raft
-	term             uint64
-	begun            bool // of Raft's goroutine alone
-	givenUp, refused atomic.Bool
+	source  io.Reader
+	node    *Raft
+	term    uint64
+	begun   bool // of Raft's goroutine alone
+	givenUp atomic.Bool
+	ended   atomic.Bool // Raft has read all of source; until then it stores no snapshot
 }
 
 func (g *guardedReader) Read(p []byte) (int, error) {
 	if g.node.raft.CurrentTerm() != g.term || !g.begun && g.givenUp.Load() {
-		g.refused.Store(true)
 		return 0, peer.ErrNotLeader
 	}
 	g.begun = true
-	return g.source.Read(p)
+	n, err := g.source.Read(p)
+	if errors.Is(err, io.EOF) {
+		g.ended.Store(true)
+	}
+	return n, err
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -23,7 +24,8 @@ type Snapshots struct {
 	files raft.SnapshotStore
 	dir   string
 	log   *slog.Logger
-	lost  chan struct{} // signals that the newest snapshot is gone or unreadable
+	lost  chan struct{}             // signals that the newest snapshot is gone or unreadable
+	end   atomic.Pointer[lastEntry] // of the snapshot with the highest index; nil if there is none
 
 	mu      sync.Mutex // keeps repairs away from snapshots that Raft is deleting
 	highest uint64     // the highest index that a snapshot has had
@@ -46,6 +48,7 @@ func (s *Snapshots) List() ([]*raft.SnapshotMeta, error) {
 	list, err := s.files.List()
 	if len(list) > 0 && list[0].Index >= s.highest {
 		s.highest = list[0].Index
+		s.end.Store(&lastEntry{list[0].Index, list[0].Term})
 	} else if s.highest > 0 {
 		s.noteLost()
 	}
@@ -120,7 +123,7 @@ func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, con
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open snapshot: %w", err), sink.Cancel())
 	}
-	syncing := &syncedSink{SnapshotSink: sink, store: s, index: index, file: file, path: path}
+	syncing := &syncedSink{SnapshotSink: sink, store: s, last: lastEntry{index, term}, file: file, path: path}
 	return &pacedSink{syncing, backupfile.Paced{File: syncing}}, nil
 }
 
@@ -137,7 +140,7 @@ func (s *pacedSink) Write(data []byte) (int, error) { return s.pace.Write(data) 
 type syncedSink struct {
 	raft.SnapshotSink
 	store *Snapshots
-	index uint64
+	last  lastEntry
 	file  *os.File
 	path  string // of its directory until it is complete
 	ended bool
@@ -153,7 +156,10 @@ func (s *syncedSink) Close() error {
 	s.store.repairAll() // Raft deletes old snapshots now, by the names in their metadata
 	err := s.SnapshotSink.Close()
 	if err == nil && !s.ended {
-		s.store.highest = max(s.store.highest, s.index)
+		if s.last.index >= s.store.highest {
+			s.store.highest = s.last.index
+			s.store.end.Store(&s.last)
+		}
 		s.store.repairAll() // writes the copy of the new metadata
 	}
 	return s.end(err)

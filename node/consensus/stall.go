@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -244,7 +245,9 @@ func (f watchedState) Apply(entry *raft.Log) any { return f.ApplyBatch([]*raft.L
 
 // ApplyBatch implements raft.BatchingFSM.
 func (f watchedState) ApplyBatch(entries []*raft.Log) []any {
-	defer f.disks.applies.begin()()
+	if !slices.ContainsFunc(entries, raftfsm.IsSwitch) { // it builds a whole database, so its time says nothing about the disk
+		defer f.disks.applies.begin()()
+	}
 	answers := f.FSM.ApplyBatch(entries)
 	for _, answer := range answers {
 		if err, ok := answer.(error); ok && errors.Is(err, raftfsm.ErrFailed) {
@@ -266,11 +269,36 @@ func (f watchedState) Restore(source io.ReadCloser) error {
 
 // Snapshot implements raft.FSM.
 func (f watchedState) Snapshot() (raft.FSMSnapshot, error) {
-	tables, values := f.Size()
-	if err := f.disks.snapshotRoom(tables + values); err != nil {
+	if err := f.disks.snapshotRoom(0); err != nil {
 		return nil, err
 	}
-	return f.FSM.Snapshot()
+	snapshot, err := f.FSM.Snapshot()
+	if err != nil {
+		return nil, err
+	}
+	return fittingSnapshot{snapshot, f}, nil
+}
+
+// fittingSnapshot fails before its first write if the disk has no room for all of it.
+type fittingSnapshot struct {
+	raft.FSMSnapshot
+	state watchedState
+}
+
+// Persist implements raft.FSMSnapshot. The database's files also hold deleted records, so their size only raises the doubt. It
+// may be too low as well, which watchedSink finds.
+func (s fittingSnapshot) Persist(sink raft.SnapshotSink) error {
+	tables, values := s.state.Size()
+	if s.state.disks.snapshotRoom(tables+values) != nil {
+		size, err := raftfsm.SnapshotSize(s.FSMSnapshot)
+		if err == nil {
+			err = s.state.disks.snapshotRoom(size)
+		}
+		if err != nil {
+			return errors.Join(err, sink.Cancel())
+		}
+	}
+	return s.FSMSnapshot.Persist(sink)
 }
 
 // watchedSnapshots refuses to write this node's or a leader's snapshot if space is short.

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"sluice/raftfsm/state"
 )
 
 // One call carries what gets there in time, and Raft goes on after the last entry in it.
@@ -62,6 +64,68 @@ func TestRaftTransport_CallsFitTheirTime(t *testing.T) {
 			if got := <-sizes; got != test.want*test.entry || len(args.Entries) != test.want {
 				t.Errorf("%s of entries of %d bytes: %d bytes arrive, %d entries are taken for sent, want %d", name, test.entry, got, len(args.Entries), test.want)
 			}
+		}
+	}
+}
+
+// A follower that lags gets all the parts that Raft has read for it, each in a call that continues the previous one.
+func TestRaftTransport_SendsEveryPart(t *testing.T) {
+	t.Parallel()
+	const parts, rejected = 6, 5
+	data, err := state.Encode(state.Envelope{Command: state.StatePart{Data: make([]byte, state.MaxStatePart)}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	follower := openTransport(t)
+	go func() {
+		for {
+			select {
+			case rpc := <-follower.Consumer():
+				call := rpc.Command.(*raft.AppendEntriesRequest)
+				if first := call.Entries[0]; len(call.Entries) != 1 || call.PrevLogEntry != first.Index-1 || call.PrevLogTerm != first.Term-1 {
+					t.Errorf("a call has %d entries from %d on, after entry %d of term %d", len(call.Entries), first.Index, call.PrevLogEntry, call.PrevLogTerm)
+				}
+				rpc.Respond(&raft.AppendEntriesResponse{Success: call.Entries[0].Index != rejected}, nil)
+			case <-t.Context().Done():
+				return
+			}
+		}
+	}()
+	newArgs := func() *raft.AppendEntriesRequest {
+		args := &raft.AppendEntriesRequest{Term: parts}
+		for i := range uint64(parts) {
+			args.Entries = append(args.Entries, &raft.Log{Index: i + 1, Term: i + 1, Data: data})
+		}
+		args.Entries = append(args.Entries, &raft.Log{Index: parts + 1, Term: parts})
+		return args
+	}
+	leader := raftTransport{NetworkTransport: openTransport(t), timeout: time.Minute, pacer: new(idlePacer), pipelines: new(sync.Map)}
+	args, answer := newArgs(), new(raft.AppendEntriesResponse)
+	if err := leader.AppendEntries("f", follower.LocalAddr(), args, answer); err != nil || !answer.Success || len(args.Entries) != rejected-1 {
+		t.Errorf("got %+v and %v for %d entries, want a success for the %d before the rejected one", answer, err, len(args.Entries), rejected-1)
+	}
+
+	pipeline, err := leader.AppendEntriesPipeline("f", follower.LocalAddr())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer pipeline.Close()
+	var sender sync.WaitGroup
+	defer sender.Wait()
+	sender.Go(func() {
+		args := newArgs()
+		if _, err := pipeline.AppendEntries(args, new(raft.AppendEntriesResponse)); err != nil || len(args.Entries) != parts {
+			t.Errorf("the pipeline has sent %d entries, with %v, want %d", len(args.Entries), err, parts)
+		}
+	})
+	for index := uint64(1); index <= parts; index++ {
+		select {
+		case future := <-pipeline.Consumer():
+			if got := future.Request().Entries[0].Index; got != index {
+				t.Errorf("got the answer for entry %d, want that for %d", got, index)
+			}
+		case <-time.After(time.Minute):
+			t.Fatalf("no answer for entry %d", index)
 		}
 	}
 }

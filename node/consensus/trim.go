@@ -25,12 +25,14 @@ const (
 type countingFSM struct {
 	recordingFSM
 	bytes *atomic.Int64
+	parts *spentParts
 }
 
 // ApplyBatch implements raft.BatchingFSM.
 func (f countingFSM) ApplyBatch(entries []*raft.Log) []any {
 	for _, entry := range entries {
 		f.bytes.Add(int64(len(entry.Data)))
+		f.parts.note(entry) // a snapshot that this causes waits for the batch
 	}
 	return f.recordingFSM.ApplyBatch(entries)
 }
@@ -44,16 +46,22 @@ func (f countingFSM) Snapshot() (raft.FSMSnapshot, error) {
 	return snapshot, err
 }
 
-// keepLogShort calls trimLog about once in each interval, until Raft stops. The pauses vary, so that the nodes write at different times.
+// keepLogShort trims the log after a restore, and about once in each interval, until Raft stops. The pauses vary, so that the nodes
+// write at different times.
 func (r *Raft) keepLogShort(interval time.Duration, trailing uint64) {
 	bound := max(leastLogBytes, int64(min(trailing, 1<<40))*trailingEntryBytes)
 	for {
 		select {
 		case <-time.After(interval/2 + rand.N(interval)):
+		case <-r.parts.ended:
 		case <-r.stop:
 			return
 		}
-		if err := r.trimLog(bound); err != nil && !errors.Is(err, raft.ErrRaftShutdown) {
+		err := r.freeParts()
+		if err == nil {
+			err = r.trimLog(bound)
+		}
+		if err != nil && !errors.Is(err, raft.ErrRaftShutdown) {
 			r.log.Warn("raft log not trimmed", "error", err)
 		}
 	}

@@ -219,6 +219,14 @@ func (s *Service) ask(ctx context.Context, index uint64) []digest {
 	return digests
 }
 
+// Diverge takes this node out of service without a comparison, because its snapshot at index was never committed.
+func (s *Service) Diverge(index uint64) {
+	if !s.cfg.Replica.Diverged() {
+		s.cfg.Log.Error("this node has a restore that the cluster has not committed", "index", index)
+		s.conclude(index, outvoted)
+	}
+}
+
 // conclude implements cluster.
 func (s *Service) conclude(index uint64, found result) {
 	// A node that has diverged stays out if the majority against it is gone: nothing shows that its data has become right.
