@@ -16,6 +16,7 @@ import (
 	"os"
 	"os/signal"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -65,9 +66,9 @@ func (f *Flags) Client(env shell.Env) (*Client, error) {
 		return nil, shell.Usagef("%s: admin.tls_cert is missing: the token would cross the network for anyone to read", f.Config) // no node starts with it
 	}
 	return &Client{
-		warned: new(sync.Map),
-		http:   &http.Client{Transport: target.transport(), CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }},
-		Base:   target.base, Name: target.name, Token: token, env: env, yes: f.Yes,
+		warned: new(sync.Map), changed: new(atomic.Bool),
+		http: &http.Client{Transport: target.transport(), CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }},
+		Base: target.base, Name: target.name, Token: token, env: env, yes: f.Yes,
 	}, nil
 }
 

@@ -37,10 +37,19 @@ type Client struct {
 	http     *http.Client
 	signedIn bool // Token is that of the saved sign-in
 	env      shell.Env
-	yes      bool      // --yes
-	quiet    bool      // see Quiet
-	warned   *sync.Map // the warnings so far, because each page of a list repeats them
-	tag      *string   // see Conditional
+	yes      bool              // --yes
+	quiet    bool              // see Quiet
+	warned   *sync.Map         // the warnings so far, because each page of a list repeats them
+	tag      *string           // see Conditional
+	progress func(step string) // see Reporting
+	changed  *atomic.Bool      // an earlier call that may change something has succeeded
+}
+
+// Reporting returns a copy of the client that calls progress with each step that the node reports.
+func (c *Client) Reporting(progress func(step string)) *Client {
+	reporting := *c
+	reporting.progress = progress
+	return &reporting
 }
 
 // Quiet returns a copy of the client that prints no warnings.
@@ -86,7 +95,7 @@ func NewPublic(env shell.Env, address string) (*Client, error) {
 	}
 	base := strings.TrimRight(u.String(), "/")
 	stay := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	return &Client{http: &http.Client{CheckRedirect: stay}, Base: base, Name: base, Public: true, env: env, warned: new(sync.Map)}, nil
+	return &Client{http: &http.Client{CheckRedirect: stay}, Base: base, Name: base, Public: true, env: env, warned: new(sync.Map), changed: new(atomic.Bool)}, nil
 }
 
 // Target is where a request goes. [adminapi.Endpoint] implements it.
@@ -191,11 +200,21 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 	if len(query) > 0 {
 		address += "?" + query.Encode()
 	}
-	var sent atomic.Bool
+	var sent, toldLevel atomic.Bool
+	heed := func(header http.Header) {
+		level := header.Get(adminapi.LevelRaisedHeader)
+		if level != "" && !toldLevel.Swap(true) { // even if the call fails after that
+			c.Tell("this command has raised the cluster's level to %s, so no node can go back to the previous version", level)
+		}
+		c.warnOf(header)
+	}
 	trace := &httptrace.ClientTrace{
 		WroteHeaders: func() { sent.Store(true) },
 		Got1xxResponse: func(_ int, header textproto.MIMEHeader) error {
-			c.warnOf(http.Header(header))
+			heed(http.Header(header))
+			if step := header.Get(adminapi.ProgressHeader); step != "" && c.progress != nil {
+				c.progress(step)
+			}
 			return nil
 		},
 	}
@@ -214,6 +233,9 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 	}
 	if !c.Public {
 		req.Header.Set(adminapi.EarlyWarningsHeader, "1")
+	}
+	if c.progress != nil {
+		req.Header.Set(adminapi.ProgressHeader, "1")
 	}
 	if c.tag != nil && *c.tag != "" && req.Method != http.MethodGet {
 		req.Header.Set("If-Match", *c.tag)
@@ -246,7 +268,7 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 			return nil, fmt.Errorf("call %s: %s", c.Name, problem)
 		}
 		if sent.Load() && mayChange(to, query) {
-			err = fmt.Errorf("%w; the request was sent, so it may still take effect", err)
+			err = fmt.Errorf("%w; %w", err, errSent)
 		}
 		return nil, c.adviseLogin(fmt.Errorf("call %s: %w", c.Name, err))
 	}
@@ -255,10 +277,7 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 		return nil, shell.Usagef("call %s: this is the public listener: give --admin the node's admin.listen (%s by default), or use --config",
 			c.Name, config.Default().Admin.Listen)
 	}
-	if level := resp.Header.Get(adminapi.LevelRaisedHeader); level != "" { // even if the call has failed after that
-		c.Tell("this command has raised the cluster's level to %s, so no node can go back to the previous version", level)
-	}
-	c.warnOf(resp.Header)
+	heed(resp.Header)
 	if resp.StatusCode/100 == 2 {
 		if c.Public && !fromSluice(resp.Header) {
 			_ = resp.Body.Close()
@@ -267,6 +286,9 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 		}
 		if c.tag != nil && req.Method == http.MethodGet {
 			*c.tag = strings.TrimPrefix(resp.Header.Get("ETag"), "W/") // a proxy that compresses makes it weak
+		}
+		if mayChange(to, query) {
+			c.changed.Store(true)
 		}
 		return resp.Body, nil
 	}
@@ -288,6 +310,9 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 		}
 		return nil, fmt.Errorf("call %s: returned %s: not %s?", c.Name, resp.Status, expected)
 	}
+	if c.changed.Load() { // the node speaks only of this call
+		problem.Detail = strings.Replace(problem.Detail, web.NothingChanged, "the command's last request had no effect", 1)
+	}
 	if len(problem.Errors) > 0 {
 		wrong := new(config.ConfigError)
 		for _, e := range problem.Errors {
@@ -302,6 +327,15 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 		return nil, c.adviseLogin(problem)
 	}
 	return nil, problem
+}
+
+// errSent marks a change that got no response.
+var errSent = errors.New("the request was sent, so it may still take effect")
+
+// MayHaveHappened reports whether err leaves the outcome of a change unknown. A problem has no field for that, so its words decide.
+func MayHaveHappened(err error) bool {
+	problem, ok := errors.AsType[*web.AdminProblem](err)
+	return errors.Is(err, errSent) || (ok && strings.HasPrefix(problem.Detail, web.OutcomeUnknown))
 }
 
 // warnOf prints the warnings of a response.

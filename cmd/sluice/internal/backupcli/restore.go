@@ -155,7 +155,7 @@ func (c *RestoreCommand) send(ctx context.Context, env shell.Env, path string, q
 		done <- sentBackup{backup.Header, backupfile.HasQuotas(contents), err}
 		writer.Close() // after an error the checksum is missing, so the node refuses the backup
 	}()
-	restored, err = adminclient.Upload(ctx, client, adminapi.Restore, query, "application/octet-stream", reader)
+	restored, err = adminclient.Upload(ctx, client.Reporting(p.Step), adminapi.Restore, query, "application/octet-stream", reader)
 	if err == nil {
 		reader.Close()
 		sent = <-done
@@ -167,6 +167,10 @@ func (c *RestoreCommand) send(ctx context.Context, env shell.Env, path string, q
 	}
 	if errors.Is(sent.err, backupfile.ErrDamaged) || errors.Is(sent.err, backupfile.ErrVersion) {
 		return restored, sent, fmt.Errorf("%s: %w: nothing was changed", in.name, sent.err)
+	}
+	if adminclient.MayHaveHappened(err) {
+		// The first command waits for a switch that is under way. Until then, the audit log is that of the old state.
+		err = fmt.Errorf("%w. Repeat `sluice cluster contents` until it answers. Then `sluice audit --event cluster.restored` shows whether the backup is restored", err)
 	}
 	return restored, sent, fmt.Errorf("restore: %w", err)
 }

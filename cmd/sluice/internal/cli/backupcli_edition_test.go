@@ -177,3 +177,24 @@ func TestRestore_NeedsTheBackupsEdition(t *testing.T) {
 	with.says(cli.ExitDone, "restore "+file+with.forced(), "from before this node's edition")
 	with.wantKeys(http.StatusOK, secret)
 }
+
+func TestRestore_WithoutAResponseTellsOfTheLevelAndHowToCheck(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "b")
+	nodetest.WriteFiles(t, map[string][]byte{file: goldenBackup(t, func(*backupfile.Header) {})})
+	address := clitest.Listener(t, func(w http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		if r.Header.Get(adminapi.ProgressHeader) == "1" {
+			w.Header().Set(adminapi.LevelRaisedHeader, "15")
+			w.WriteHeader(http.StatusEarlyHints)
+			w.WriteHeader(http.StatusEarlyHints)
+		}
+		panic(http.ErrAbortHandler)
+	})
+	_, stderr, _ := clitest.Run(t, nil, "restore", file, "--force", "--yes-replace", "clu_1", "--admin", address)
+	for _, want := range []string{"has raised the cluster's level to 15", "may still take effect", "Repeat `sluice cluster contents`"} {
+		if strings.Count(stderr, want) != 1 {
+			t.Errorf("got %q, want %q once", stderr, want)
+		}
+	}
+}

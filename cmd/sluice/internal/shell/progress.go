@@ -22,6 +22,7 @@ type Progress struct {
 	unit  func(n int64) string
 	total int64 // 0: not known
 	done  atomic.Int64
+	step  atomic.Pointer[string] // see Step; nil before the first
 	began time.Time
 	end   func()
 }
@@ -75,10 +76,16 @@ func (p *Progress) Elapsed() time.Duration { return time.Since(p.began) }
 // Add counts n more.
 func (p *Progress) Add(n int64) { p.done.Add(n) }
 
+// Step shows what a node says that it is doing, in place of the amount.
+func (p *Progress) Step(step string) { p.step.Store(&step) }
+
 // progressWidth keeps the line within 80 columns.
 const progressWidth = 20
 
 func (p *Progress) line(now time.Time) string {
+	if step := p.step.Load(); step != nil {
+		return fmt.Sprintf("%s: %s (%v)", p.what, *step, now.Sub(p.began).Round(time.Second))
+	}
 	rate := ""
 	if passed := now.Sub(p.began).Seconds(); passed > 0 {
 		rate = ", " + p.unit(int64(float64(p.Done())/passed)) + "/s"

@@ -17,6 +17,10 @@ func TestProgress_Line(t *testing.T) {
 	if got, want := p.line(time.Unix(1, 0)), "verify 1.0 MiB, 1.0 MiB/s"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
+	p.Step("sending, 40%")
+	if got, want := p.line(time.Unix(3, 0)), "verify: sending, 40% (3s)"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
 }
 
 func TestProgress_OnlyWhereItIsShown(t *testing.T) {
