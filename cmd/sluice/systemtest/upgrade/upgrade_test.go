@@ -37,7 +37,10 @@ func TestUpgrade_DataOfReleases_Long(t *testing.T) {
 			if data := readRelease(t, release).Level10; data != nil {
 				data.checkServices(t, release)
 			}
-			openArchive(t, release)
+			c := openArchive(t, release)
+			if keys := readRelease(t, release); len(keys.Others) > 0 {
+				restoreIntoThree(harness.Control{Cluster: c, T: t}, keys)
+			}
 		})
 	}
 }
@@ -51,7 +54,7 @@ func unpackRelease(t *testing.T, release string) *harness.Cluster {
 }
 
 // openArchive starts a node on a release's data, raises its level, and restores its backup.
-func openArchive(t *testing.T, release string) {
+func openArchive(t *testing.T, release string) *harness.Cluster {
 	keys := readRelease(t, release)
 	c := unpackRelease(t, release)
 	startElsewhere(t, c)
@@ -133,7 +136,7 @@ func openArchive(t *testing.T, release string) {
 	}
 	othersWork()
 	if len(keys.Others) == 0 {
-		return // these archives have no backup and no export
+		return c // these archives have no backup and no export
 	}
 	c.Operate(t, 1, "import", filepath.Join(c.Dir, "export.ndjson"), "--dry-run")
 	c.Operate(t, 1, "key", "revoke", keys.Live)
@@ -143,6 +146,7 @@ func openArchive(t *testing.T, release string) {
 	harness.Must(t, c.URLs[0], harness.Request{Path: "/api/v1/auth/verify", Key: keys.Live, Address: harness.NewAddress()}, http.StatusOK)
 	othersWork()
 	undo()
+	return c
 }
 
 // wantKeyRefused checks that a key gets a 401. Before a node refuses an unknown key, it confirms its state by a write. If its disk stalls,
