@@ -56,7 +56,7 @@ const (
 	compactSize = 16 << 20
 	compactTx   = 1 << 20
 	// letGoAfter is how many bytes of entries, appended or read, may stay in memory as pages of the mapping.
-	letGoAfter = 64 << 20
+	letGoAfter = 16 << 20
 )
 
 var (
