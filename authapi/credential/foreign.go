@@ -140,6 +140,13 @@ func InactiveToken(err error) bool {
 	return refused && p.Concern() != nil && p.Concern().Inactive
 }
 
+// UncheckedToken reports whether err refuses a token only because its issuer gives no usable response. The client is told to retry, so
+// such a token spends as little as an inactive one.
+func UncheckedToken(err error) bool {
+	p, refused := errors.AsType[*web.Problem](err)
+	return refused && p.Code == "issuer_unavailable"
+}
+
 // maxDescription bounds error_description, in bytes. Proxies have little room for headers.
 const maxDescription = 400
 

@@ -186,7 +186,7 @@ func (c *Call) refuse(err error) error {
 	switch bad, refused := errors.AsType[*web.Problem](err); {
 	case !refused:
 	case bad.Status == http.StatusTooManyRequests, // its issuer was not asked, so the token may be valid
-		credential.ExpiredToken(bad), credential.InactiveToken(bad):
+		credential.ExpiredToken(bad), credential.InactiveToken(bad), credential.UncheckedToken(bad):
 		c.checkResults.tokenExpired = credential.ExpiredToken(bad)
 		c.peekAddress()
 	default:

@@ -177,6 +177,24 @@ func TestIssuers_DeclinedQuestionsSpendTheAllowance(t *testing.T) {
 	}
 }
 
+func TestIssuers_UncheckedTokensSpendNothing(t *testing.T) {
+	t.Parallel()
+	i := issuertest.Start(t, issuertest.Okta)
+	i.Down.Store(true)
+	e := apitest.Start(t, func(c *authapi.Config) {
+		apitest.TrustIssuer(c, i)
+		c.Auth.Introspectors, c.Limit.APIKey, c.Limit.Anonymous = []string{"org_1"}, apitest.Rule(10000), apitest.Rule(10)
+	})
+	service := e.PutKey(nil, "*")
+	for n := range 30 {
+		for _, token := range []string{i.Token(nil), fmt.Sprint("made-up-", n)} {
+			e.Want(e.VerifyBearer(token), 401, "issuer_unavailable")
+			apitest.WantFields(t, e.VerifyKey(service, object{"credential": token, "ip": "192.0.2.1"}), object{"code": "issuer_unavailable"})
+		}
+	}
+	e.Want(e.Do("GET", "/api/v1/auth/verify", ""), 200, "")
+}
+
 func TestIssuers_ValidTokensNeedNoAnonymousLimit(t *testing.T) {
 	t.Parallel()
 	for _, limit := range []int64{0, 10} {

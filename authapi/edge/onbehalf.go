@@ -132,7 +132,8 @@ func (c *Call) OnBehalf(q *Check) (policy.Standing, error) {
 func (q *Check) reject(c *Call, service *credential.Entry) error {
 	bad, refused := errors.AsType[*web.Problem](q.Failure)
 	c.checkResults.tokenExpired = refused && credential.ExpiredToken(bad)
-	if !refused || bad.Status != http.StatusUnauthorized || service == nil || c.checkResults.tokenExpired || credential.InactiveToken(bad) {
+	free := c.checkResults.tokenExpired || credential.InactiveToken(q.Failure) || credential.UncheckedToken(q.Failure)
+	if !refused || bad.Status != http.StatusUnauthorized || service == nil || free {
 		return q.Failure
 	}
 	if q.notSought { // the credential may be new, so the client is told the short wait

@@ -363,7 +363,7 @@ func (s *Service) hidden(c *edge.Call, q *check) bool {
 // withoutReason returns the failure of a hidden credential. failure is that of its look-up, or nil.
 func withoutReason(failure error) *web.Problem {
 	p := credential.Invalid("the credential is not valid")
-	if credential.InactiveToken(failure) {
+	if credential.InactiveToken(failure) || credential.UncheckedToken(failure) {
 		return credential.AsInactive(p)
 	}
 	return p
