@@ -67,7 +67,7 @@ func build(cfg Config) (*Server, error) {
 	}
 	s.edge.Mount(s.routeTable())
 	s.edge.MountConsole(s.handleConsole)
-	s.credentials.Issuers().Configure(policy.KeepingClaims(cfg.Routes, cfg.Issuers))
+	s.credentials.Issuers().Configure(policy.KeepingClaims(cfg.Routes, cfg.Issuers), cfg.IssuerHistory...)
 	s.use(set)
 	s.http, s.gubernator = s.edge.NewServer(), s.limits.NewGubernatorServer()
 	return s, nil
@@ -88,7 +88,7 @@ func (s *Server) buildEdge() (err error) {
 		cfg.Usage = usage.Settings{Meter: meter.ForUses(cfg.Clock())}
 	}
 	s.credentials, err = credential.New(credential.Config{
-		State: cfg.State, Limits: cfg.Limits, Sealer: cfg.Sealer, IssuerDir: cfg.IssuerDir, Logger: cfg.Logger,
+		State: cfg.State, Limits: cfg.Limits, Sealer: cfg.Sealer, IssuerDir: cfg.IssuerDir, IssuerPeers: cfg.IssuerPeers, Logger: cfg.Logger,
 		Warnings: s.warnings, Auth: cfg.Auth, HTTP: listener,
 	})
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"sluice/authapi/apiconfig"
 	"sluice/authapi/explain"
+	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
 	"sluice/authapi/usage"
 	"sluice/limiter"
@@ -65,6 +66,10 @@ type Config struct {
 	Issuers []Issuer
 	// IssuerDir is where their keys are kept across restarts. It is created when needed. "": nowhere.
 	IssuerDir string
+	// IssuerPeers asks the other nodes for keys that this node cannot fetch. It may be nil. Otherwise see [Server.IssuerKeys].
+	IssuerPeers issuer.AskPeers
+	// IssuerHistory shows whether an issuer was removed while this node was away. It may be nil.
+	IssuerHistory issuer.History
 	// Usage says where use over time is counted and kept. Zero: nowhere.
 	Usage usage.Settings
 

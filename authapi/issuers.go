@@ -53,3 +53,6 @@ func (s *Server) CheckCredential(text string) (CredentialReport, error) {
 
 // Issuers calls [issuer.Registry.Counts].
 func (s *Server) Issuers() []IssuerCount { return s.credentials.Issuers().Counts() }
+
+// IssuerKeys returns the calls by which a node shares issuers' keys with its peers. With Config.IssuerPeers, call its Start.
+func (s *Server) IssuerKeys() issuer.Exchange { return s.credentials.Issuers().Exchange() }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"sluice/authapi/account/oauth"
+	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
 )
 
@@ -14,6 +15,7 @@ type LiveConfig struct {
 	ScopeResources []string
 	RedirectURIs   []string // as in OAuthConfig
 	Issuers        []Issuer
+	IssuerHistory  issuer.History // as in Config
 	// RegistrationClosed is as in AuthConfig. If it is nil, registration stays as it is.
 	RegistrationClosed *bool
 	// SelfServiceScopes is as in Config.
@@ -24,7 +26,7 @@ type LiveConfig struct {
 func (c Config) Live() LiveConfig {
 	return LiveConfig{
 		Limit: c.Limit, Routes: c.Routes, ScopeResources: c.ScopeResources, RedirectURIs: c.OAuth.RedirectURIs, Issuers: c.Issuers,
-		RegistrationClosed: &c.Auth.RegistrationClosed, SelfServiceScopes: c.SelfServiceScopes,
+		RegistrationClosed: &c.Auth.RegistrationClosed, SelfServiceScopes: c.SelfServiceScopes, IssuerHistory: c.IssuerHistory,
 	}
 }
 
@@ -45,7 +47,7 @@ func (s *Server) SetLive(cfg LiveConfig) error {
 		s.accounts.SetRegistrationClosed(*cfg.RegistrationClosed)
 	}
 	s.providers.SetRedirects(redirects)
-	s.credentials.Issuers().Configure(policy.KeepingClaims(cfg.Routes, cfg.Issuers))
+	s.credentials.Issuers().Configure(policy.KeepingClaims(cfg.Routes, cfg.Issuers), cfg.IssuerHistory...)
 	s.use(next)
 	return nil
 }

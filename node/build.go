@@ -107,6 +107,7 @@ func (n *Node) peerCalls() *peer.Server {
 	n.departure.Register(s)
 	n.registerUsage(s)
 	peer.Handle(s, pathCallers, peer.Members, peer.MaxSmallBody, n.serveCallers)
+	peer.Handle(s, pathIssuerKeys, peer.Members, peer.MaxSmallBody, n.serveIssuerKeys)
 	n.settings.Register(s)
 	n.sessions.Register(s)
 	n.history.Register(s)
@@ -264,6 +265,7 @@ func (n *Node) apiConfig() (authapi.Config, error) {
 	c.Tracer = n.tracer()
 	c.NodeID = n.data.NodeID
 	c.IssuerDir = filepath.Join(n.data.Path(), datadir.IssuerDir)
+	c.IssuerPeers, c.IssuerHistory = n.askIssuerKeys, n.settings.IssuerHistory()
 	n.connectUsage(&c.Usage)
 
 	c.Members = func() int { return len(n.membership.Members()) }

@@ -75,7 +75,7 @@ func (c check) problem() (p problem.Problem, ok bool) {
 
 func (n *Node) checks() []check {
 	shared := n.fsm.Limiter()
-	return []check{
+	list := []check{
 		plain(n.checkCluster()),
 		checkStorage(n.disks, n.noneWrites.Load()),
 		plain(n.contents.Health()),
@@ -91,6 +91,10 @@ func (n *Node) checks() []check {
 		plain(n.checkConfiguration()),
 		plain(checkDoubt(n.doubt())),
 	}
+	if n.awaitsKeys() {
+		list = append(list, failed("issuers", problem.Issuers, "waiting briefly for the keys of other issuers"))
+	}
+	return list
 }
 
 // unavailable reports whether the node refuses all requests. Wait-free.

@@ -58,6 +58,7 @@ import (
 //  5. Raft and the freshness probes. The node asks whether it is still a member. Then gossip, which uses Raft's members, and the
 //     leader's work.
 //  6. The limiter, once the replicated state has the key of the bucket hash.
+//  7. Once nothing else is missing, the node waits briefly for the keys of other issuers.
 //
 // Order of the stop (Drain, then Close):
 //
@@ -128,12 +129,13 @@ type Node struct {
 	grpcListener, gubernatorListener net.Listener
 	httpAddress                      net.Addr
 
-	formedID   atomic.Pointer[string]
-	draining   atomic.Bool // the node stops or leaves
-	noneWrites atomic.Bool // this node's disk is full, and it reaches no member that can write
-	unready    atomic.Bool // its probes fail for that reason; see drain.go
-	reloads    reloads
-	callers    atomic.Pointer[callerCounts]
+	formedID    atomic.Pointer[string]
+	draining    atomic.Bool // the node stops or leaves
+	noneWrites  atomic.Bool // this node's disk is full, and it reaches no member that can write
+	unready     atomic.Bool // its probes fail for that reason; see drain.go
+	keysAwaited atomic.Bool // missing keys of issuers no longer delay readiness; see issuerkeys.go
+	reloads     reloads
+	callers     atomic.Pointer[callerCounts]
 
 	answersDue atomic.Pointer[time.Time] // when a stop no longer waits for earlier requests; nil before the stop
 
@@ -558,6 +560,10 @@ func (n *Node) watchReady() {
 	next := time.Now().Add(10 * time.Second)
 	for serving := false; ; {
 		err := n.healthError()
+		if !n.keysAwaited.Load() && (err == nil || n.servesButForKeys()) {
+			n.awaitIssuerKeys(tick.C)
+			continue
+		}
 		if !serving && (err == nil || n.cfg.ServesWithoutLeader() && n.api.Serves()) {
 			serving = true
 			close(n.started)

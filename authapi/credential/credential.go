@@ -43,9 +43,10 @@ type Config struct {
 	Limits policy.Limits
 	Sealer Sealer
 
-	IssuerDir string            // where the keys of other issuers are stored; "": they are not stored
-	Logger    *slog.Logger      // nil: discards
-	Warnings  *warning.Recorder // may be nil
+	IssuerDir   string            // where the keys of other issuers are stored; "": they are not stored
+	IssuerPeers issuer.AskPeers   // may be nil
+	Logger      *slog.Logger      // nil: discards
+	Warnings    *warning.Recorder // may be nil
 
 	Auth apiconfig.Auth
 	HTTP apiconfig.HTTP
@@ -89,7 +90,7 @@ func New(cfg Config) (*Store, error) {
 	}
 	s.tokens = newTokens(cfg)
 	s.issuers = issuer.New(issuer.Config{
-		Own: s.tokens.issuer, Dir: cfg.IssuerDir, Logger: cfg.Logger, Warnings: cfg.Warnings, NoCache: cfg.Auth.NoCredentialCache,
+		Own: s.tokens.issuer, Dir: cfg.IssuerDir, Peers: cfg.IssuerPeers, Logger: cfg.Logger, Warnings: cfg.Warnings, NoCache: cfg.Auth.NoCredentialCache,
 	})
 	return s, nil
 }

@@ -12,6 +12,8 @@
 // so go-jose only decodes keys here, and golang-jwt checks signatures. object.go reads the claims, because
 // encoding/json accepts repeated names and would add a large part of the signature's cost.
 //
+// A node that cannot fetch takes its peers' keys: see peers.go. The node drives that through [Exchange].
+//
 // The package enforces no revocations, limits or routes. Packages credential and policy add those.
 package issuer
 
@@ -72,9 +74,12 @@ const (
 type Config struct {
 	Own      string            // the iss of this cluster's tokens
 	Dir      string            // where keys are kept across restarts; "": nowhere
+	Peers    AskPeers          // nil: there are none, and [Exchange.Start] need not be called
 	Logger   *slog.Logger      // nil: discards
 	Warnings *warning.Recorder // may be nil
 	NoCache  bool              // check every signature every time
+
+	transport http.RoundTripper // replaces the network in tests
 }
 
 // Registry holds the issuers in force. It is safe for concurrent use.
@@ -86,6 +91,9 @@ type Registry struct {
 	ctx     context.Context
 	stop    context.CancelFunc
 	workers sync.WaitGroup
+	stores  map[string]*store // by the digest of the issuer
+	history History
+	started chan struct{} // closed by Exchange.Start
 }
 
 // inForce is one version of the issuers. Only the slots of seen change.
@@ -115,16 +123,21 @@ func New(cfg Config) *Registry {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	r := &Registry{cfg: cfg}
+	r := &Registry{cfg: cfg, stores: readStores(cfg), started: make(chan struct{})}
+	if cfg.Peers == nil {
+		close(r.started)
+	}
 	r.ctx, r.stop = context.WithCancel(context.Background())
 	r.now.Store(&inForce{})
 	return r
 }
 
 // Configure puts issuers into force, and fetches the keys of new ones in the background. The list must have passed [Check].
-func (r *Registry) Configure(list []Settings) {
+// history is a [History] that ends with these settings.
+func (r *Registry) Configure(list []Settings, history ...Version) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.history = history
 	last, next := r.now.Load(), &inForce{}
 	for _, s := range list {
 		e := r.entryLocked(s.withDefaults(), last.find(s.Issuer))
@@ -142,43 +155,86 @@ func (r *Registry) Configure(list []Settings) {
 	for _, old := range last.entries {
 		e := next.find(old.Issuer)
 		old.replaced.Store(e != old)
-		if e == nil || e.keys != old.keys {
-			old.keys.retire(e != nil && e.keys.file == old.keys.file)
+		if e == nil {
+			old.keys.stop()
 		}
+		// Removing an entry and pasting keys are how operators get rid of a key.
+		ended := e == nil || e.keys.static
+		if ended && !old.keys.static && r.caughtUp() {
+			old.keys.store.void()
+		}
+	}
+	for _, st := range r.stores {
+		r.spawnLocked(func() { st.save() })
+	}
+}
+
+// caughtUp reports whether the settings in force are the cluster's current ones. See [Exchange.Start].
+func (r *Registry) caughtUp() bool {
+	select {
+	case <-r.started:
+		return true
+	default:
+		return false
 	}
 }
 
 // entryLocked returns the entry for s. It reuses as much as possible of old, which may be nil.
 func (r *Registry) entryLocked(s Settings, old *entry) *entry {
 	s.kept = keptAfter(old, s.kept)
-	if old != nil && old.equal(s) {
+	e := &entry{Settings: s, keys: r.keySetLocked(&s, old)}
+	if old != nil && old.keys == e.keys && old.equal(s) {
 		return old
 	}
-	e := &entry{Settings: s}
-	if old != nil && old.sameKeySource(&s) {
-		e.keys = old.keys
-		e.keys.optional.Store(s.keysOptional())
-	} else {
-		ctx, stop := context.WithCancel(r.ctx)
-		e.keys = newKeySet(&s, r.cfg, stop)
-		if ctx.Err() == nil {
-			r.workers.Go(func() { e.keys.run(ctx) })
-		}
-	}
+	e.keys.optional.Store(s.keysOptional())
 	if s.Introspection.URL != "" {
 		e.opaque = newIntrospector(e, r.spawn)
 	}
 	return e
 }
 
+// keySetLocked returns the key set of old if s can use it. Otherwise it stops that one, and starts a new one.
+func (r *Registry) keySetLocked(s *Settings, old *entry) *keySet {
+	var st *store
+	span := r.history.span(s.Issuer)
+	reuse := old != nil && old.sameKeySource(s)
+	if name := digest(s.Issuer); s.JWKS == "" {
+		if r.stores[name] == nil {
+			r.stores[name] = newStore(name, r.cfg)
+		}
+		st = r.stores[name]
+		reuse = reuse && !st.missedBreak(span)
+	}
+	if old != nil && !reuse {
+		old.keys.stop() // first, so that it puts nothing more into the store
+	}
+	if st != nil {
+		st.advance(span, r.caughtUp())
+	}
+	if reuse {
+		return old.keys
+	}
+	ctx, stop := context.WithCancel(r.ctx)
+	ks := newKeySet(s, st, r.cfg, stop)
+	r.spawnLocked(func() { ks.run(ctx) })
+	if !ks.static && r.cfg.Peers != nil {
+		r.spawnLocked(func() { ks.follow(ctx, r.cfg.Peers, r.started) })
+	}
+	return ks
+}
+
 // spawn runs work in a goroutine that Close waits for. It reports false after Close.
 func (r *Registry) spawn(work func(context.Context)) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	return r.spawnLocked(func() { work(r.ctx) })
+}
+
+func (r *Registry) spawnLocked(work func()) bool {
 	if r.ctx.Err() != nil {
 		return false
 	}
-	r.workers.Go(func() { work(r.ctx) })
+	r.workers.Go(work)
 	return true
 }
 
@@ -259,7 +315,8 @@ func (r *Registry) verify(raw []byte, hash [32]byte, now time.Time, ask bool) (*
 type Count struct {
 	Issuer                                string
 	Keys                                  int
-	FetchedAt                             int64 // Unix seconds of the last successful fetch; 0: never
+	FetchedAt                             int64  // when the keys in force were fetched, here or by a peer, in Unix seconds; 0: never
+	From                                  string // where the node has them from: FromIssuer, FromDisk or a peer's id; "" if it has no set, or pasted keys
 	Fetches, FetchFailures                uint64
 	Introspections, IntrospectionFailures uint64
 	KeysFailing                           bool // the last fetch has brought no usable key
@@ -269,12 +326,16 @@ type Count struct {
 func (r *Registry) Counts() (list []Count) {
 	for _, e := range r.now.Load().entries {
 		k := e.keys
-		list = append(list, Count{
-			Issuer: e.Issuer, Keys: len(*k.keys.Load()), FetchedAt: k.fetchedAt.Load(),
+		c := Count{
+			Issuer: e.Issuer, Keys: len(*k.keys.Load()),
 			Fetches: k.fetches.total.Load(), FetchFailures: k.fetches.failed.Load(),
 			Introspections: k.introspections.total.Load(), IntrospectionFailures: k.introspections.failed.Load(),
 			KeysFailing: k.trouble.on.Load(),
-		})
+		}
+		if set := k.held.Load(); set != nil {
+			c.FetchedAt, c.From = max(set.Fetched.Unix(), 0), set.from
+		}
+		list = append(list, c)
 	}
 	return list
 }

@@ -379,7 +379,7 @@ func FuzzReadObject(f *testing.F) {
 	f.Add(`{"keys":[{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}`)
 	s := Settings{Issuer: "i", Audience: []string{"a"}, Claims: Claims{Organization: "o", Plan: "o.p"}, Headers: map[string]string{"X-P": "o.p"}}
 	s.Require = map[string][]string{"o": {"*"}}
-	e := &entry{Settings: s.withDefaults(), keys: newKeySet(&s, New(Config{}).cfg, nil)}
+	e := &entry{Settings: s.withDefaults(), keys: newKeySet(&s, new(store), New(Config{}).cfg, nil)}
 	issuers := &inForce{entries: []*entry{e}}
 	f.Fuzz(func(t *testing.T, text string) {
 		keys, _ := ReadKeys([]byte(text))

@@ -3,17 +3,13 @@ package issuer
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"log/slog"
 	"net/http"
 	"net/url"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -21,7 +17,6 @@ import (
 	"time"
 
 	"sluice/authapi/textfile"
-	"sluice/limiter/durable"
 )
 
 const (
@@ -35,7 +30,7 @@ const (
 	maxWaiting    = 1024    // requests that wait for one issuer
 )
 
-// keySet keeps the keys of one issuer current. Only run fetches.
+// keySet keeps the keys of one issuer current. Only run fetches, and only follow asks peers.
 type keySet struct {
 	issuer    string
 	discover  bool
@@ -43,18 +38,23 @@ type keySet struct {
 	url       string // of the JWKS; owned by run
 	tokenFile string // "": the JWKS is public
 	interval  time.Duration
-	file      string // "": the keys are not saved
+	source    string // see record.Source; "" if static
+	store     *store // nil if static
 	client    *http.Client
 	log       *slog.Logger
 	stop      context.CancelFunc
 
 	keys                    atomic.Pointer[Keys]
 	skipped                 atomic.Pointer[map[string]string] // see readKeys
-	fetchedAt               atomic.Int64
+	held                    atomic.Pointer[record]            // the set in force; nil if there is none
+	searched                atomic.Bool                       // neither the issuer nor any peer has given a set
 	waiting                 atomic.Int64
 	fetches, introspections outcomes
 	optional                atomic.Bool // see Settings.keysOptional
 	trouble                 trouble
+
+	failed       chan struct{} // tells follow that a fetch has failed
+	failingSince time.Time     // zero unless the latest fetch has failed; guarded by store.mu
 
 	wake     chan struct{} // tells run that a token has set fetching
 	mu       sync.Mutex
@@ -82,10 +82,14 @@ func (o *outcomes) note(log *slog.Logger, request string, err error) {
 	}
 }
 
-func newKeySet(s *Settings, cfg Config, stop context.CancelFunc) *keySet {
+// newKeySet begins with the set in st, if that is of the same source. st is nil for pasted keys.
+func newKeySet(s *Settings, st *store, cfg Config, stop context.CancelFunc) *keySet {
 	ks := &keySet{
 		issuer: s.Issuer, discover: s.JWKSURL == "", url: s.JWKSURL, tokenFile: s.JWKSTokenFile, interval: s.RefreshInterval, client: newClient(s),
-		log: cfg.Logger.With("issuer", s.Issuer), stop: stop, wake: make(chan struct{}, 1),
+		log: cfg.Logger.With("issuer", s.Issuer), stop: stop, wake: make(chan struct{}, 1), failed: make(chan struct{}, 1),
+	}
+	if cfg.transport != nil {
+		ks.client.Transport = cfg.transport
 	}
 	ks.trouble.warnings = cfg.Warnings
 	ks.optional.Store(s.keysOptional())
@@ -99,21 +103,18 @@ func newKeySet(s *Settings, cfg Config, stop context.CancelFunc) *keySet {
 		return ks
 	}
 	ks.beginLocked()
-	if cfg.Dir != "" {
-		ks.file = filepath.Join(cfg.Dir, fmt.Sprintf("%x.json", sha256.Sum256([]byte(s.Issuer+"\n"+s.JWKSURL))))
-		if err := ks.load(); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			ks.log.Warn("saved keys of an issuer cannot be read", "error", err)
-		}
+	ks.source, ks.store = digest(s.Issuer+"\n"+s.JWKSURL), st
+	st.convert(ks.source)
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if st.record.Source != ks.source {
+		return ks
+	}
+	if err := ks.use(st.record); err != nil {
+		ks.log.Warn("saved keys of an issuer cannot be read", "error", err)
+		st.record = record{}
 	}
 	return ks
-}
-
-// retire ends run. The saved keys are removed, unless a successor uses them.
-func (ks *keySet) retire(keepFile bool) {
-	ks.stop()
-	if ks.file != "" && !keepFile {
-		os.Remove(ks.file)
-	}
 }
 
 // signer returns the key that made a signature. If ask is set, it may fetch the keys first.
@@ -133,7 +134,10 @@ func (ks *keySet) signer(s *signed, now time.Time, ask bool) (*key, error) {
 		return nil, ErrUnavailable
 	}
 	refusal := ks.unknownKey(s)
-	refusal.Unasked = !asked
+	if !asked {
+		refusal.Unasked = true
+		refusal.Detail += "; the issuer's keys were fetched up to 5 seconds ago, so retry if the key is newer"
+	}
 	return nil, refusal
 }
 
@@ -205,7 +209,7 @@ func (ks *keySet) run(ctx context.Context) {
 		<-ctx.Done() // introspection uses the client until then
 		return
 	}
-	defer ks.trouble.set(ks.issuer, nil)
+	defer ks.trouble.set(ks.issuer, nil, 0)
 	var discovered time.Time
 	for retry := retryFirst; ; {
 		rediscover := ks.discover && (time.Since(discovered) >= ks.interval || ks.fetches.failing.Load())
@@ -213,10 +217,13 @@ func (ks *keySet) run(ctx context.Context) {
 			discovered = time.Now()
 		}
 		err := ks.fetch(ctx, rediscover)
+		if err != nil {
+			ks.noteFailure()
+		}
 		ks.mu.Lock()
 		if ctx.Err() == nil {
 			ks.fetches.note(ks.log, "keys", err)
-			ks.trouble.set(ks.issuer, ks.troubleAfter(err))
+			ks.trouble.set(ks.issuer, ks.troubleAfter(err), len(*ks.keys.Load()))
 		}
 		close(ks.fetching)
 		ks.fetching = nil
@@ -251,19 +258,35 @@ func (ks *keySet) fetch(ctx context.Context, rediscover bool) error {
 			return err
 		}
 	}
+	began := time.Now()
 	document, err := ks.get(ctx, ks.url)
 	if err != nil {
 		return err
 	}
-	if err := ks.use(document, time.Now()); err != nil {
+	defer ks.store.save()
+	ks.store.mu.Lock()
+	defer ks.store.mu.Unlock()
+	if ctx.Err() != nil { // the store has passed to a successor
+		return ctx.Err()
+	}
+	set := record{Source: ks.source, Document: document, Fetched: began, Received: time.Now(), from: FromIssuer, reliable: ks.failingSince.IsZero()}
+	if err := ks.takeLocked(set); err != nil {
 		return err
 	}
-	if ks.file != "" && ctx.Err() == nil {
-		if err := ks.save(document); err != nil {
-			ks.log.Warn("keys of an issuer cannot be saved", "error", err)
-		}
-	}
+	ks.failingSince = time.Time{}
 	return nil
+}
+
+// noteFailure makes follow ask the peers.
+func (ks *keySet) noteFailure() {
+	ks.store.mu.Lock()
+	defer ks.store.mu.Unlock()
+	if ks.failingSince.IsZero() {
+		ks.failingSince = time.Now()
+	}
+	if len(ks.failed) == 0 {
+		ks.failed <- struct{}{}
+	}
 }
 
 // findURL reads the jwks_uri by OpenID Connect Discovery, or otherwise by RFC 8414.
@@ -350,12 +373,32 @@ func (ks *keySet) send(req *http.Request) ([]byte, error) {
 	return bytes.TrimPrefix(body, []byte("\ufeff")), nil
 }
 
-// use puts the keys of a JWKS into force. Cached tokens of the keys that remain stay valid.
-func (ks *keySet) use(document []byte, fetched time.Time) error {
-	next, skipped, err := readKeys(document)
+// takeLocked puts a new set into force, and makes it the store's record. The caller holds store.mu, and saves the store afterwards.
+func (ks *keySet) takeLocked(set record) error {
+	if len(set.Document) > maxAnswer {
+		return fmt.Errorf("the key set is longer than %d bytes", maxAnswer)
+	}
+	if err := ks.use(set); err != nil {
+		return err
+	}
+	set.Version = ks.store.span.Last
+	ks.store.record = set
+	return nil
+}
+
+// use puts the keys of a set into force.
+func (ks *keySet) use(set record) error {
+	next, skipped, err := readKeys(set.Document)
 	if err != nil {
 		return err
 	}
+	ks.replaceKeys(next, skipped)
+	ks.held.Store(&set)
+	return nil
+}
+
+// replaceKeys puts the results of readKeys into force. Cached tokens of the keys that remain stay valid.
+func (ks *keySet) replaceKeys(next Keys, skipped map[string]string) {
 	last := *ks.keys.Load()
 	known, kept := map[[3]string]*key{}, map[*key]bool{}
 	for _, k := range last {
@@ -371,26 +414,4 @@ func (ks *keySet) use(document []byte, fetched time.Time) error {
 	for _, k := range last {
 		k.gone.Store(!kept[k])
 	}
-	ks.fetchedAt.Store(fetched.Unix())
-	return nil
-}
-
-func (ks *keySet) load() error {
-	info, err := os.Stat(ks.file)
-	if err != nil {
-		return err
-	}
-	document, err := os.ReadFile(ks.file)
-	if err != nil {
-		return err
-	}
-	return ks.use(document, info.ModTime())
-}
-
-// save replaces the file atomically.
-func (ks *keySet) save(document []byte) error {
-	if err := os.Mkdir(filepath.Dir(ks.file), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
-		return err
-	}
-	return durable.WriteFile(ks.file, ".new", document)
 }

@@ -31,8 +31,8 @@ type trouble struct {
 	release  func()
 }
 
-// set makes the warning name err, or ends it if err is nil.
-func (t *trouble) set(issuer string, err error) {
+// set makes the warning name err, or ends it if err is nil. keys is how many the node holds.
+func (t *trouble) set(issuer string, err error, keys int) {
 	subject := ""
 	if err != nil {
 		subject = issuer + " (" + web.Printable(err.Error()) + ")"
@@ -46,6 +46,10 @@ func (t *trouble) set(issuer string, err error) {
 	t.subject = subject
 	t.on.Store(err != nil)
 	if err != nil {
-		t.release = t.warnings.Hold(warning.IssuerFailing, subject, func() []any { return []any{"issuer", issuer, "error", err} })
+		consequence := "this node accepts the JWTs of the keys that it holds"
+		if keys == 0 {
+			consequence = "this node has no keys, and refuses all of the issuer's JWTs"
+		}
+		t.release = t.warnings.Hold(warning.IssuerFailing, subject, func() []any { return []any{"issuer", issuer, "error", err, "consequence", consequence} })
 	}
 }

@@ -20,6 +20,30 @@ func (c *Config) fillIssuers() {
 	}
 }
 
+// FetchedIssuers returns the issuers that have an entry without pasted keys, if the stored settings text lies over c. It checks nothing
+// and reads no file, so it also works for an earlier version that could not run today.
+func FetchedIssuers(c *Config, text string) (names []string) {
+	document, _, _ := tomlfile.Parse("", []byte(text)) // every member has read it before it was stored
+	if !has(document, "auth.issuers") {
+		for _, e := range c.Auth.Issuers {
+			if e.JWKS == "" {
+				names = append(names, e.Issuer)
+			}
+		}
+		return names
+	}
+	auth, _ := document["auth"].(map[string]any)
+	entries, _ := auth["issuers"].([]any)
+	for _, entry := range entries {
+		values, _ := entry.(map[string]any)
+		name, _ := values["issuer"].(string)
+		if keys, _ := values["jwks"].(string); keys == "" {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 func (c *Config) apiIssuers() (list []issuer.Settings, err error) {
 	for i := range c.Auth.Issuers {
 		s, field, err := c.Auth.Issuers[i].Load()

@@ -34,6 +34,7 @@ const (
 	Gossip        Code = "gossip" // Problem.Nodes are the peers that the node does not hear
 	Settings      Code = "settings"
 	Configuration Code = "configuration"
+	Issuers       Code = "issuers" // a starting node waits for the keys of another issuer
 	Stopping      Code = "draining"
 )
 

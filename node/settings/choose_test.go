@@ -32,7 +32,7 @@ func TestNext_OnlyTheNewestRuns(t *testing.T) {
 		{"another history of the same length", version(2, good(1)), nil, 1},
 		{"a history without any", state.Settings{}, nil, 70},
 	} {
-		got := running.next(base, test.newest, func(*config.Config) error { return test.use })
+		got := running.next(base, test.newest, func(*config.Config, uint64) error { return test.use })
 		limit := got.live.Config.Limits.User.Limit
 		if got.problem != nil {
 			limit = 0

@@ -42,6 +42,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/issuer"
 	"sluice/node/config"
 	"sluice/node/config/routes"
 	"sluice/node/datadir"
@@ -113,16 +114,16 @@ func (lv *Live) Newest() state.Settings {
 	return state.Settings{}
 }
 
-// next returns what follows r if newest is the newest stored version. use puts a configuration into force, and may be nil. If newest
+// next returns what follows r if newest is the newest stored version. use puts a configuration and its version into force, and may be nil. If newest
 // cannot run, the result is r with the problem.
-func (r runningSettings) next(base config.Config, newest state.Settings, use func(*config.Config) error) *runningSettings {
+func (r runningSettings) next(base config.Config, newest state.Settings, use func(*config.Config, uint64) error) *runningSettings {
 	live := config.LiveSettings{Config: base}
 	var err error
 	if newest.Version > 0 {
 		live, err = base.WithStored(newest)
 	}
 	if err == nil && use != nil {
-		err = use(&live.Config)
+		err = use(&live.Config, newest.Version)
 	}
 	if err != nil {
 		r.newest, r.problem = newest, err
@@ -167,12 +168,39 @@ func (lv *Live) adopt() {
 	lv.putInForce(next, false)
 }
 
-func (lv *Live) setLive(c *config.Config) error {
+// setLive puts c into force in the API. version is that of its settings. The caller holds mu.
+func (lv *Live) setLive(c *config.Config, version uint64) error {
 	live, err := c.APILive()
 	if err != nil {
 		return err
 	}
+	live.IssuerHistory = lv.issuerHistory(c, version)
 	return lv.api().SetLive(live)
+}
+
+// IssuerHistory returns the history of the issuers, up to the settings in force.
+func (lv *Live) IssuerHistory() issuer.History {
+	lv.mu.Lock()
+	defer lv.mu.Unlock()
+	running := lv.now.Load()
+	return lv.issuerHistory(&running.live.Config, running.version)
+}
+
+// issuerHistory returns the history of the issuers up to version, whose settings c has. The caller holds mu.
+func (lv *Live) issuerHistory(c *config.Config, version uint64) (history issuer.History) {
+	if len(c.Auth.Issuers) == 0 {
+		return nil
+	}
+	kept := lv.fsm.Settings()
+	if len(kept) > 0 && kept[0].Version == 1 {
+		kept = slices.Concat([]state.Settings{{}}, kept) // before the first version, the node's own configuration applies
+	}
+	for _, s := range kept {
+		if s.Version < version {
+			history = append(history, issuer.Version{Number: s.Version, Fetched: config.FetchedIssuers(&lv.base, s.Text)})
+		}
+	}
+	return append(history, issuer.Version{Number: version, Fetched: config.FetchedIssuers(c, "")})
 }
 
 // retryInterval is how often a node tries settings again that it could not run.
@@ -249,7 +277,7 @@ func (lv *Live) ReloadUpstreamHeaders() error {
 	if !slices.ContainsFunc(cfg.Routes, func(r routes.Entry) bool { return r.UpstreamHeaders != "" }) {
 		return nil
 	}
-	if err := lv.setLive(&cfg); err != nil {
+	if err := lv.setLive(&cfg, lv.Version()); err != nil {
 		return fmt.Errorf("reload upstream_headers: %w", err)
 	}
 	return nil

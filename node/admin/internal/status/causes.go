@@ -79,7 +79,7 @@ const (
 // needsLeader reports whether the symptom appears whenever a node does not follow a leader, whatever the reason.
 func (s symptom) needsLeader() bool {
 	return s.Is(codeNoLeader, codeNoMajority, codeNoMember, codeSharesStandIn, codeBehind, codeOtherLeader, codeNoRoster, codeNoShare,
-		problem.Cluster, problem.Leader, problem.Fresh, problem.Horizon, problem.Roster, problem.Starting, problem.StandIn)
+		problem.Cluster, problem.Leader, problem.Fresh, problem.Horizon, problem.Roster, problem.Starting, problem.StandIn, problem.Issuers)
 }
 
 // of reports whether the symptom is a problem of the node, and has one of the codes.

@@ -1,0 +1,76 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"sluice/authapi/issuer"
+	"sluice/node/peer"
+	"sluice/node/problem"
+	"sluice/raftfsm/state"
+)
+
+// This file carries the keys of other issuers between nodes, and lets a starting node wait for them. Package issuer has the rules.
+
+const (
+	pathIssuerKeys = "/v1/issuer-keys"
+	// keysWait is the longest that missing keys delay a node's readiness. A longer wait would let an issuer's outage stop API keys too.
+	keysWait = 4 * time.Second
+)
+
+func (n *Node) serveIssuerKeys(_ context.Context, asker string, w issuer.Want) (issuer.Offer, error) {
+	api := n.runningAPI()
+	switch {
+	case api == nil:
+		return issuer.Offer{}, state.ErrUnavailable
+	case asker == n.data.NodeID:
+		return issuer.Offer{}, nil
+	}
+	return api.IssuerKeys().Offer(w), nil
+}
+
+// askIssuerKeys is an [issuer.AskPeers]. It needs no leader. A member of a release without the call counts as one without keys.
+func (n *Node) askIssuerKeys(ctx context.Context, w issuer.Want) (offers []issuer.Offer, complete bool) {
+	complete = true
+	for _, reply := range peer.AskAll(ctx, n.network.Client(), n.membership.Members(), pathIssuerKeys, w, issuer.MaxOfferBytes, n.serveIssuerKeys) {
+		switch {
+		case reply.Err == nil:
+			reply.Value.Node = reply.Node
+			offers = append(offers, reply.Value)
+		case !errors.Is(reply.Err, peer.ErrNoSuchCall):
+			complete = false
+		}
+	}
+	return offers, complete
+}
+
+// awaitsKeys reports whether a starting node still waits for the keys of issuers.
+func (n *Node) awaitsKeys() bool {
+	api := n.runningAPI()
+	return !n.keysAwaited.Load() && api != nil && api.IssuerKeys().Pending()
+}
+
+// servesButForKeys reports whether at most the keys of issuers keep the node from serving.
+func (n *Node) servesButForKeys() bool {
+	return !slices.ContainsFunc(n.checks(), func(c check) bool {
+		tolerated := c.Tolerated && n.cfg.ServesWithoutLeader()
+		return c.Err != nil && c.code != problem.Issuers && !tolerated
+	})
+}
+
+// awaitIssuerKeys begins to share keys with the peers, and waits for those that the node lacks. It looks at each tick.
+func (n *Node) awaitIssuerKeys(tick <-chan time.Time) {
+	defer n.keysAwaited.Store(true)
+	ctx, cancel := context.WithTimeout(n.ctx, keysWait)
+	defer cancel()
+	n.api.IssuerKeys().Start()
+	for n.awaitsKeys() {
+		select {
+		case <-tick:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
