@@ -41,9 +41,9 @@ const (
 var (
 	IssuerFailing = declare(Kind{
 		Code: "issuer_keys_failing", once: true,
-		Log:    "a node gets no usable keys from an issuer, so it refuses the tokens whose key it does not have yet",
+		Log:    "a node gets no usable keys from an issuer",
 		Cure:   "Check the issuer, its entry's issuer and jwks_url, and that the nodes can reach it",
-		Status: "{nodes} cannot fetch usable keys of the issuer {subjects}. Its tokens get a 401, unless their key was fetched earlier. {cure}",
+		Status: "{nodes} cannot fetch usable keys of the issuer {subjects}. {cure}",
 	})
 	UntrustedBalancer = declare(Kind{
 		Code: "untrusted_balancer", Named: 3,

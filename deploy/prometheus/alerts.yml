@@ -634,7 +634,7 @@ groups:
           severity: ticket
         annotations:
           summary: "The keys of {{ $labels.issuer }} cannot be fetched"
-          description: "Its tokens get a 401, unless their key was fetched earlier."
+          description: "A node whose sluice_issuer_keys is 0 refuses all of its JWTs. The other nodes use the keys that they have."
           action: "sluice cluster status shows the error. Check the issuer, its jwks_url, and the nodes' way to it."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#the-keys-of-an-issuer-cannot-be-fetched"
 

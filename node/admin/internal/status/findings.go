@@ -55,6 +55,8 @@ type findings struct {
 	SectionDigests map[string]string `cbor:"51,keyasint,omitempty"`
 	// AccessDigests is the result of settings.Live.AccessDigests. Releases up to 0.11.0 omit it.
 	AccessDigests map[string]string `cbor:"52,keyasint,omitempty"`
+	// Issuers has all other issuers. Releases up to 0.14.0 omit it.
+	Issuers []issuerKeys `cbor:"60,keyasint,omitempty"`
 }
 
 // failingUpstream has the fields of an authapi.UpstreamCount that the status needs.
@@ -96,6 +98,7 @@ func (a *Inspector) serveFindings(context.Context, string, struct{}) (findings, 
 	found := findings{Hidden: a.settings.HiddenSections(), Outages: a.outages(), JudgesCluster: true}
 	found.setWarnings(api)
 	found.Mail, found.Domains = a.mailFindings(), a.domains.Status()
+	found.Issuers = issuerFindings(api.Issuers())
 	found.DefaultCosts = defaultCostFindings(api.DefaultCosts())
 	found.SettingsDigest, found.SectionDigests = a.settings.Digests()
 	// A build between two releases has the version of the first, but may list the sections in another way.
@@ -125,7 +128,8 @@ func (a *Inspector) addFindings(ctx context.Context, v survey, members []datadir
 	v.Warnings = append(v.Warnings, v.upstreamLines(false)...)
 	v.Warnings = append(v.Warnings, v.hiddenSections()...)
 	v.Warnings = append(v.Warnings, v.trafficWarnings()...) // a stranger can cause some of these
-	v.Warnings = append(v.Warnings, v.defaultCosts()...)    // a customer can cause these
+	v.Warnings = append(v.Warnings, v.issuerWarnings()...)
+	v.Warnings = append(v.Warnings, v.defaultCosts()...) // a customer can cause these
 	v.Warnings = append(v.Warnings, v.mailWarnings(answered)...)
 	v.Warnings = append(v.Warnings, v.differingEditions()...) // a rolling restart with new files causes these
 	v.Warnings = append(v.Warnings, v.differingValues()...)   // likewise
