@@ -8,6 +8,7 @@ import (
 	"net/http/cookiejar"
 	"net/url"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -30,12 +31,14 @@ var oidcAlgorithms = []string{"RS256", "PS256", "ES256", "EdDSA", "Ed25519"}
 type oidcProvider struct {
 	t      *testing.T
 	issuer string
+	cmd    *exec.Cmd
 	c      *harness.Cluster
 }
 
 func startOIDCProvider(t *testing.T, publicURL string) *oidcProvider {
 	t.Helper()
-	return &oidcProvider{t: t, issuer: harness.StartListening(t, harness.InstallPrograms(t, "testdata/oauth")("provider.js", publicURL))}
+	cmd := harness.InstallPrograms(t, "testdata/oauth")("provider.js", publicURL)
+	return &oidcProvider{t: t, issuer: harness.StartListening(t, cmd), cmd: cmd}
 }
 
 // post calls the provider as the client "web".
