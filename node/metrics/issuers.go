@@ -11,7 +11,7 @@ var issuerMetrics = []metric{
 		ofIssuers(func(c *authapi.IssuerCount) float64 { return float64(c.Keys) })},
 	{"sluice_issuer_keys_failing", kindGauge, "Whether the last attempt to fetch the issuer's keys has failed, or has found no usable key.",
 		ofIssuers(func(c *authapi.IssuerCount) float64 { return flag(c.KeysFailing) })},
-	{"sluice_issuer_last_fetch_timestamp_seconds", kindGauge, "When the issuer's keys were last fetched successfully, in Unix time; 0 for never.",
+	{"sluice_issuer_last_fetch_timestamp_seconds", kindGauge, "When the keys in force were fetched from the issuer, by this node or by the peer that gave them, in Unix time; 0 for never.",
 		ofIssuers(func(c *authapi.IssuerCount) float64 { return float64(c.FetchedAt) })},
 	{"sluice_issuer_fetches_total", kindCounter, "Attempts to fetch the issuer's keys.",
 		ofIssuers(func(c *authapi.IssuerCount) float64 { return float64(c.Fetches) })},
