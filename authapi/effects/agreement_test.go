@@ -2,7 +2,9 @@ package effects_test
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"net/http"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -42,8 +44,12 @@ func (d *dice) pick(name string, values ...string) string {
 	return values[d.thrown[name]%len(values)]
 }
 
-// change throws one to three choices again.
+// change throws one to three choices again. Some changes also add a route or a plan, which would otherwise be rare.
 func (d *dice) change() {
+	if d.random.IntN(3) == 0 {
+		added := d.random.IntN(4)
+		d.thrown[[]string{"team", "r1", "r2", "r3"}[added]] = 1 // the value that has it
+	}
 	for range 1 + d.random.IntN(3) {
 		d.thrown[d.choices[d.random.IntN(len(d.choices))]] = d.random.IntN(1 << 20)
 	}
@@ -65,22 +71,26 @@ func (d *dice) settings() string {
 	add("key", "", "limits.api_key.limit = 200")
 	add("exempt", "", "limits.exempt_networks = ['10.1.0.0/16']")
 	add("pro", "plans.pro.limit = 500", "plans.pro = { limit = 700, window = 'day' }")
+	add("team", "", "plans.team.limit = 900")
+	add("registration", "auth.registration = 'open'", "auth.registration = 'closed'")
 	var names, gateways []string
+	root := d.pick("r0name", "r0", "r0", "r0b")
 	for i, paths := range [][]string{{"/", "/a"}, {"/a/{id}/x", "/a/b"}, {"/a/v1", "/v1/chat/completions"}, {"/a/b/c", "/{tenant}/v1"}} {
 		name := fmt.Sprint("r", i)
-		if i > 0 && d.pick(name, "yes", "yes", "yes", "no") == "no" {
+		if i > 0 && d.pick(name, "yes", "yes", "no") == "no" {
 			continue
 		}
-		fmt.Fprintf(&text, "[[routes]]\nname = %q\npath = %q\n", name, d.pick(name+"path", paths...))
+		written := d.pick(name+"name", name, name, name+"b")
+		fmt.Fprintf(&text, "[[routes]]\nname = '%s'\npath = %q\n", written, d.pick(name+"path", paths...))
 		add(name+"exact", "", "", "", "exact = true")
-		source := d.pick(name+"source", "upstream = 'http://one'", "upstream = 'http://two'", "parent = 'r0'", "parent = 'r0'", "")
+		source := d.pick(name+"source", "upstream = 'http://one'", "upstream = 'http://two'", "parent = '"+root+"'", "parent = '"+root+"'", "")
 		if i == 0 {
 			source = "upstream = 'http://one'"
 		}
 		text.WriteString(source + "\n")
-		names = append(names, name)
+		names = append(names, written)
 		if source != "" {
-			gateways = append(gateways, name)
+			gateways = append(gateways, written)
 			add(name+"tag", "", "tag_field = 'model'", "include_usage = true")
 		}
 		add(name+"more", "", "", "", "host = 'a.example'", "host = '*.example'", "basic_limit = false", "anonymous_limit.limit = 70000",
@@ -95,7 +105,7 @@ func (d *dice) settings() string {
 			"rules = [{ methods = ['GET', 'PUT']"+rule(name+"get")+" }, { methods = ['*']"+rule(name+"all")+" }]")
 	}
 	text.WriteString("[[auth.issuers]]\nissuer = '" + staff + "'\naudience = 'api'\nclaims.plan = 'plan'\n")
-	add("staff", "", "require.tenant = 'ours'", "routes = ['r0']")
+	add("staff", "", "require.tenant = 'ours'", "routes = ['"+root+"']")
 	add("partner", "", "[[auth.issuers]]\nissuer = '"+partner+"'\naudience = 'api'\nseller = 'org_partner'\nclaims.owner = 'customer'")
 	for i := range 3 {
 		name := fmt.Sprint("p", i)
@@ -108,11 +118,12 @@ func (d *dice) settings() string {
 		if kind == "" {
 			continue
 		}
-		fmt.Fprintf(&text, "[[limits.policies]]\nname = %q\n%s\n", name, kind)
+		fmt.Fprintf(&text, "[[limits.policies]]\nname = '%s'\n%s\n", name, kind)
 		add(name+"selects", "", "", "methods = ['POST']", "plans = ['pro']", "environments = ['live']", "shadow = true")
-		add(name+"refund", "", "", "refund = ['5xx']")
-		priced := "routes = ['" + d.pick(name+"priced", gateways...) + "']\ncost_default = 4000\n"
-		add(name+"price", "", "routes = ['"+d.pick(name+"routes", names...)+"']", "prices = [{ routes = ['r0'], cost = 7 }]",
+		add(name+"refund", "", "", "refund = ['5xx']", "refund = ['502', '503']", "refund = ['4xx', '503']", "refund = ['5xx', '502']")
+		priced := "routes = ['" + d.pick(name+"priced", gateways...) + "']\n" + d.pick(name+"default", "cost_default = 4000\n", "cost_default = 6000\n", "") +
+			d.pick(name+"hold", "", "hold = 300\n", "hold = 9000\n")
+		add(name+"price", "", "routes = ['"+d.pick(name+"routes", names...)+"']", "prices = [{ routes = ['"+root+"'], cost = 7 }]",
 			priced+"cost_header = 'X-Cost'", priced+"cost_fields = ['usage.total_tokens']\ncost_per_event = 2",
 			priced+"token_prices = { input = 1000000, cached_input = 100000, output = "+d.pick(name+"output", "2000000", "5000000")+" }\n"+
 				"prices = [{ tags = ['small-*'], token_prices = { input = 500000, output = 700000 } }]",
@@ -148,6 +159,16 @@ func generate(t *testing.T, seed uint64) (d *dice, own *config.Config, settings 
 		settings = valid(t, own, d.settings())
 	}
 	return d, own, settings
+}
+
+// changeValidly changes the dice until their settings are valid and different, and returns those.
+func (d *dice) changeValidly(t *testing.T, own *config.Config) (after *effects.Settings) {
+	for was, thrown := d.settings(), d.thrown; after == nil || d.settings() == was; {
+		d.thrown = maps.Clone(thrown)
+		d.change()
+		after = valid(t, own, d.settings())
+	}
+	return after
 }
 
 // eachSeed runs a test for some seeds.
@@ -300,15 +321,7 @@ func TestRows_CoverEveryChange_Long(t *testing.T) {
 func rowsCover(t *testing.T, seed uint64) {
 	d, own, before := generate(t, seed)
 	was := d.settings()
-	var after *effects.Settings
-	for thrown := d.thrown; after == nil || d.settings() == was; {
-		d.thrown = map[string]int{}
-		for name, value := range thrown {
-			d.thrown[name] = value
-		}
-		d.change()
-		after = valid(t, own, d.settings())
-	}
+	after := d.changeValidly(t, own)
 	rows, err := effects.Compare(t.Context(), before, after)
 	if err != nil {
 		t.Fatal(err)
@@ -325,10 +338,15 @@ func rowsCover(t *testing.T, seed uint64) {
 			outcomes[i].Code = ""
 		}
 		invalid := c.Kind == "other_token"
+		// Without a route, the usual places are read, and a token that is not valid there gets a 401.
+		invalidWithoutRoute := func(i int) bool {
+			return routes[i] == nil && c.Kind != "visitor" && outcomes[i].Status == http.StatusUnauthorized
+		}
+		unrouted := invalidWithoutRoute(0) || invalidWithoutRoute(1)
 		c = asSeen(c, []*effects.Settings{before, after}, routes)
 		invalid = c.Kind == "other_token" || (invalid && c.Kind != "visitor")
 		// A request that leads nowhere, or has an invalid token, stays what it was.
-		staysRefused := outcomes[0].Status != 0 && outcomes[1].Status != 0 && ((routes[0] == nil && routes[1] == nil) || invalid)
+		staysRefused := outcomes[0].Status != 0 && outcomes[1].Status != 0 && ((routes[0] == nil && routes[1] == nil) || invalid || unrouted)
 		if spent(outcomes[0]) == spent(outcomes[1]) || staysRefused {
 			continue
 		}

@@ -17,13 +17,16 @@ import (
 
 // This file decides the samples under one version of the settings, or under two.
 
+// The indexes of the versions in a comparison, and of the one in a table.
+const oldVersion, newVersion, onlyVersion = 0, 1, 0
+
 // version is one version of the settings, ready to decide samples.
 type version struct {
 	*Settings
 	set     *policy.Set
 	sampler *edge.Sampler
 	issuers []issuer.Settings
-	sells   bool
+	parents route.Parents
 	entries map[holder]lookedUp
 	home    map[*route.CompiledRoute]*area // the area that is the route's own place
 }
@@ -33,35 +36,37 @@ type lookedUp struct {
 	err   error
 }
 
-func newVersion(s *Settings) (*version, error) {
+func compile(s *Settings) (*version, error) {
 	set, err := policy.Compile(s.Limits, s.Routes, s.Resources, nil)
 	if err != nil {
 		return nil, err
 	}
 	set.UseIssuers(s.Issuers)
 	set.UseSelfService(s.SelfService)
-	v := &version{Settings: s, set: set, issuers: policy.KeepingClaims(s.Routes, s.Issuers), sells: policy.Sells(set), entries: map[holder]lookedUp{}}
-	v.home = map[*route.CompiledRoute]*area{}
+	v := &version{Settings: s, set: set, issuers: policy.KeepingClaims(s.Routes, s.Issuers), entries: map[holder]lookedUp{}}
+	v.parents, v.home = route.ParentsOf(s.Routes), map[*route.CompiledRoute]*area{}
 	v.sampler, err = edge.NewSampler(set, s.Auth, s.HTTP, s.Console)
 	return v, err
 }
 
+// find returns the first policy that test accepts, or nil.
+func (v *version) find(test func(policy.Policy) bool) *policy.Policy {
+	if i := slices.IndexFunc(v.Limits.Policies, test); i >= 0 {
+		return &v.Limits.Policies[i]
+	}
+	return nil
+}
+
+func (v *version) sells() bool { return v.find(policy.Sells) != nil }
+
 // configured returns the policy with this stored name, or nil.
 func (v *version) configured(stored string) *policy.Policy {
-	i := slices.IndexFunc(v.Limits.Policies, func(p policy.Policy) bool { return cmp.Or(p.OriginalName, p.Name) == stored })
-	if i < 0 {
-		return nil
-	}
-	return &v.Limits.Policies[i]
+	return v.find(func(p policy.Policy) bool { return cmp.Or(p.OriginalName, p.Name) == stored })
 }
 
 // named returns the policy with this name, or nil.
 func (v *version) named(name string) *policy.Policy {
-	i := slices.IndexFunc(v.Limits.Policies, func(p policy.Policy) bool { return p.Name == name })
-	if i < 0 {
-		return nil
-	}
-	return &v.Limits.Policies[i]
+	return v.find(func(p policy.Policy) bool { return p.Name == name })
 }
 
 // comparison is the versions of one run.
@@ -81,7 +86,7 @@ func newComparison(before, after *Settings) (*comparison, error) {
 		if s == nil {
 			continue
 		}
-		v, err := newVersion(s)
+		v, err := compile(s)
 		if err != nil {
 			return nil, err
 		}
@@ -104,29 +109,41 @@ type cell struct {
 	quotes  map[string][]quote   // by the stored names of the policies that read the response
 	// The other fields say what the application gets.
 	anonymous bool
-	owner     string
+	owner     owner
 	metadata  bool
 	token     bool // the caller's Authorization
 }
 
-// The values of cell.owner, besides "".
-const ownerOfKey, ownerIsOrganization = "the key's owner", "the organization"
+// owner is whom the application gets as a caller's owner.
+type owner int
+
+const (
+	noOwner owner = iota
+	ownerOfKey
+	ownerIsOrganization
+)
 
 func (c *cell) admitted() bool { return c != nil && c.refusal == nil }
 
-func (c *cell) lacksBalance() bool {
-	return c != nil && c.refusal != nil && c.refusal.Code == "insufficient_balance"
+func (c *cell) refusedWith(code string) bool {
+	return c != nil && c.refusal != nil && c.refusal.Code == code
 }
 
-// beyondSelfService reports whether the request is refused because ordinary accounts cannot have its scope.
-func (c *cell) beyondSelfService() bool {
-	return c.refusal != nil && c.refusal.Code == "insufficient_scope" && strings.Contains(string(c.refusal.Setting()), "scopes.self_service")
+func (c *cell) lacksBalance() bool { return c.refusedWith("insufficient_balance") }
+
+// spends reports whether the policy with this stored name counts the request.
+func (c *cell) spends(stored string) bool {
+	return slices.ContainsFunc(c.limits, func(s policy.Spending) bool { return s.Stored == stored })
 }
+
+func isBalance(s policy.Spending) bool { return s.Rule.Algorithm == limiter.Balance }
 
 // counterpart returns the limit that takes the place of s, which is of the other version, or nil. A caller's basic limit has another
-// name if its plan comes or goes, and may count by something else.
+// name if its plan comes or goes, and may count by something else. A balance does not take the place of a limit.
 func (c *cell) counterpart(s *policy.Spending) *policy.Spending {
-	i := slices.IndexFunc(c.limits, func(own policy.Spending) bool { return own.Basic == s.Basic && (s.Basic || own.Stored == s.Stored) })
+	i := slices.IndexFunc(c.limits, func(own policy.Spending) bool {
+		return own.Basic == s.Basic && isBalance(own) == isBalance(*s) && (s.Basic || own.Stored == s.Stored)
+	})
 	if i < 0 {
 		return nil
 	}
@@ -164,6 +181,15 @@ type sampled struct {
 	area   *area
 	method string
 	pairs  []pair
+}
+
+// rule returns the rule of a version for the request. Without one, it returns a rule that asks for nothing.
+func (s *sampled) rule(version int) *route.Rule {
+	var found *route.Rule
+	if r := s.area.routes[version]; r != nil {
+		found = r.Requirement([]byte(s.method)).Rule
+	}
+	return cmp.Or(found, &route.Rule{Cost: 1})
 }
 
 // pair is the cells of one caller. before is nil in a table.
@@ -209,22 +235,17 @@ type quoted struct {
 }
 
 func (c *comparison) decide(v *version, s *sampled, who *caller, known map[quoted][]quote) *cell {
-	var r edge.SampleRequest
 	at := s.area.Area
 	if v == c.before && s.area.origin != nil {
 		at = s.area.origin
 	}
-	r.SampleMessage = edge.SampleMessage{Method: s.method, Host: at.SampleHost, Target: at.SamplePath, Proxied: s.area.proxied, Client: who.address}
+	r := edge.SampleRequest{SampleMessage: edge.SampleMessage{Method: s.method, Host: at.SampleHost, Target: at.SamplePath, Proxied: s.area.proxied, Client: who.address}}
 	c.identify(&r, v, who)
 	out := new(cell)
 	v.sampler.Decide(&r, func(d *edge.Sampled) {
 		*out = cell{route: d.Route, refusal: d.Refusal, limits: d.Spending, anonymous: d.Anonymous, metadata: d.Metadata != "", token: d.Token}
-		switch d.Owner {
-		case "":
-		case credential.SampleOwner:
-			out.owner = ownerOfKey
-		default:
-			out.owner = ownerIsOrganization
+		if d.Owner != "" {
+			out.owner = either(d.Owner == credential.SampleOwner, ownerOfKey, ownerIsOrganization)
 		}
 		for _, l := range d.Spending {
 			if !l.ReadsResponse {
@@ -232,7 +253,7 @@ func (c *comparison) decide(v *version, s *sampled, who *caller, known map[quote
 			}
 			id := quoted{l.Stored, l.Cost}
 			if known[id] == nil {
-				known[id] = c.quote(d, s, &l)
+				known[id] = c.quote(d, s, v.configured(l.Stored))
 			}
 			if out.quotes == nil {
 				out.quotes = map[string][]quote{}
@@ -289,7 +310,7 @@ func (c *cell) result() *Result {
 	if c == nil {
 		return nil
 	}
-	r := &Result{Admitted: c.admitted(), Owner: c.owner, Metadata: c.metadata}
+	r := &Result{Admitted: c.admitted(), Owner: ownerWords[c.owner], Metadata: c.metadata}
 	if c.route != nil {
 		r.Route, r.Upstreams = c.route.Name, upstreamsOf(c.route)
 	}
@@ -308,7 +329,7 @@ func (c *cell) result() *Result {
 			r.Pays = append(r.Pays, Payment{Policy: s.Policy, Sample: q.name(), Units: q.units, Basis: q.basis})
 		}
 		switch {
-		case s.Rule.Algorithm != limiter.Balance:
+		case !isBalance(s):
 			r.Limits = append(r.Limits, l)
 		case !s.ReadsResponse:
 			r.Pays = append(r.Pays, Payment{Policy: s.Policy, Units: s.Cost, Basis: "fixed"})

@@ -3,7 +3,12 @@
 // Start with [Compare] for a change, and [Table] for one version. Both make up requests (requests.go) and callers (callers.go), and let
 // an [edge.Sampler] decide each pair. That decision is a cell (cells.go). If responses state the cost, the cell also prices made-up
 // responses (responses.go). who.go, terms.go and prices.go turn the cells of a request into lines. A line has a topic (topics.go), an old
-// and a new value. lines.go merges equal lines, and layout.go gives them headings and an order.
+// and a new value. lines.go merges equal lines, and layout.go gives them headings and an order. trial.go repeats all that for shadow policies.
+//
+// For example, a rule's scope changes from docs:write to docs:read. [comparison.sample] decides DELETE /docs for each caller, and a
+// viewer's cell goes from a 403 to admitted. [comparison.access] describes both versions, whose facts about roles are "all but viewer" and
+// "all". [comparison.addAdmissions] finds that this explains the viewer, so it adds a line that opens. [merger.add] joins that line with
+// the same one of other requests, and [merger.placeRows] puts "LETS IN: DELETE at docs (/docs)" above it.
 //
 // The cells come from the code that decides real requests, so they are true. But they are samples: docs/reference/effects.md says
 // what they cannot see. Nothing here reads the state, the clock or the network, and nothing may refuse a change because of a row.
@@ -58,6 +63,8 @@ type Effect struct {
 	After  *Result `json:"after,omitempty"`
 	// Shows has the keys of the settings whose change the line shows. A key covers those below it.
 	Shows []string `json:"-"`
+	// Renames has the old and the new name of a route, if the row says that it gets another one.
+	Renames []string `json:"-"`
 }
 
 // Line is how the text shows a row below its heading.
@@ -152,18 +159,28 @@ func run(ctx context.Context, before, after *Settings) (rows []Effect, err error
 	if err != nil {
 		return rows, err
 	}
+	enforced, err := c.place(ctx)
+	if err != nil {
+		return ordered(enforced), err
+	}
+	trial, err := c.trial(ctx, enforced)
+	return ordered(append(enforced, trial...)), err
+}
+
+// place samples all requests, and returns their rows. After an error, rows are missing.
+func (c *comparison) place(ctx context.Context) ([]placed, error) {
 	m := newMerger(c)
 	areas, complete := c.areas(ctx)
 	for _, a := range changedFirst(areas) {
 		for _, method := range a.methods {
 			if ctx.Err() != nil {
-				return m.effects(areas, false), ctx.Err()
+				return m.placeRows(areas), ctx.Err()
 			}
 			m.add(c.sample(a, method))
 		}
 	}
 	if !complete {
-		return m.effects(areas, false), ctx.Err()
+		return m.placeRows(areas), ctx.Err()
 	}
-	return m.effects(areas, true), nil
+	return append(m.placeRows(areas), m.idlePolicies()...), nil
 }

@@ -195,7 +195,7 @@ func TestCompare_MistakesShow(t *testing.T) {
 			before: app + child("/v1", post), after: app + child("/v1", post) + tokens + "cost_fields = ['usage.total_tokens']",
 			want: []string{
 				"closes costs more: POST at r (/v1)…no usage stated: 4,000",
-				"the default is paid by streamed Responses, Anthropic and Gemini",
+				"the default is paid by streamed Responses, Anthropic and Gemini. token_prices would bill all formats alike.",
 			},
 		},
 		"a price cut makes responses free": {
@@ -209,6 +209,7 @@ func TestCompare_MistakesShow(t *testing.T) {
 			before: paid, after: paid + route("img", "/api/img", upstream+anybody) + limit("'owner'", 1000, "day", "routes = ['img']"),
 			want: []string{
 				"opens COSTS LESS: img (/api/img), which was part of api | pays, credits: now NOTHING (was: 1 a request)",
+				"opens COSTS LESS: img…refused for lack of a balance: now no caller (was: your signed-in staff and keys without an owner)",
 				"closes tighter: img…1,000 requests a day for each owner",
 			}, absent: "LETS IN",
 		},
@@ -451,8 +452,16 @@ func TestCompare_NamesWhatNoCardShows(t *testing.T) {
 			before: app, after: "limits.api_key.limit = 5\n" + app + "forward_preflights = true",
 			want: []string{unseen + "forward_preflights.", "closes tighter…now 5 requests"},
 		},
-		"another limit":        {before: app, after: "limits.sign_in.limit = 5\n" + app, want: []string{unseen + "limits.sign_in.limit."}},
-		"an idle policy":       {before: app + limit("'key'", 1, "1m", "shadow = true"), after: app + limit("'key'", 2, "1m", "shadow = true"), want: []string{unseen + "limit."}},
+		"another limit": {before: app, after: "limits.documents.limit = 5\n" + app, want: []string{unseen + "limits.documents.limit."}},
+		"sign-ins": {
+			before: app, after: "limits.sign_in.limit = 5\n" + app,
+			want: []string{"limits.sign_in counts sign-ins at Sluice's own endpoints…nothing at your routes"}, absent: unseen,
+		},
+		"concurrent requests": {before: app, after: app + "max_requests = 2", want: []string{"max_requests counts…for each upstream on each node"}},
+		"beside a new name": {
+			before: app, after: strings.Replace(app, "'app'", "'site'", 1) + "forward_preflights = true",
+			want: []string{unseen + "forward_preflights."}, absent: "max_requests",
+		},
 		"a timeout is no news": {before: app, after: app + "timeout = '5s'"},
 	})
 }
@@ -474,10 +483,12 @@ prices = [
 `
 	cases := map[string]change{}
 	for _, c := range [][3]string{
-		{"refund = ['5xx']", "", "closes costs more…refund: now none: failed requests pay too (was: after 5xx)"},
-		{"['5xx']", "['4xx', '5xx']", "opens COSTS LESS…refund: now after 4xx or 5xx (was: after 5xx)"},
-		{"hold = 4000", "hold = 4000000", "closes costs more…hold: now 4,000,000…(was: 4,000,"},
-		{"kib = 250", "kib = 25", "hold: now…25 for each KiB…(was: …250 for each KiB"},
+		{"refund = ['5xx']", "", "closes costs more…refund: now none: a failed request without usage pays 1 (was: after 5xx; another failed request without usage pays 1)"},
+		{"['5xx']", "['4xx', '5xx']", "opens COSTS LESS…refund: now after 4xx or 5xx (was: after 5xx;"},
+		{"['5xx']", "['502', '503']", "closes costs more…refund: now after 502 or 503"},
+		{"['5xx']", "['5xx', '503']", "changes changes…refund: now after 5xx or 503"},
+		{"hold = 4000", "hold = 4000000", "closes tighter…hold: now 4,000,000…(was: 4,000,"},
+		{"kib = 250", "kib = 25", "opens looser…hold: now…25 for each KiB…(was: …250 for each KiB"},
 		{"= 60000", "= 600000", "closes costs more…models without a row, no usage stated: now 600,000 (was: 60,000)"},
 		{"event = 20", "event = 2", "opens COSTS LESS…models without a row, unfinished stream: now 2 for each event (was: 20 for each event)"},
 		{"input = 3000", "input = 3001", "closes costs more…models without a row: now input 3,001,"},
@@ -664,7 +675,7 @@ func TestCompare_KindsOfLimits(t *testing.T) {
 		"a request counts less": {before: costs(5), after: costs(2), want: []string{"opens looser: r (/x) | limit, units that a request counts: now 2 (was: 5)"}},
 		"a limit becomes a balance": {
 			before: app + strings.Replace(limit("'owner'", 5, "month", ""), "'p'", "'credits'", 1), after: app + credits,
-			want: []string{"opens COSTS LESS in part…now a balance for each owner (was: 5 requests a month for each owner)"},
+			want: []string{"opens looser…now not counted (was: 5 requests a month for each owner)", "closes costs more…now 1 a request (was: nothing)"}, absent: "LESS",
 		},
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/policy/route"
 	"sluice/raftfsm/state"
 )
 
@@ -37,16 +38,9 @@ func (s *sampled) staysUsed() bool {
 		slices.ContainsFunc(s.pairs, func(p pair) bool { return p.after.admitted() })
 }
 
-func (c *comparison) cellOf(p *pair, version int) *cell {
-	if version < len(c.versions)-1 {
-		return p.before
-	}
-	return p.after
-}
-
 // people returns the callers of a request without their places. Those whose credential no version reads are mere visitors, and left out.
 func (c *comparison) people(s *sampled) (list []*person) {
-	readBefore, readAfter := c.reads(s.area, 0), c.reads(s.area, len(c.versions)-1)
+	readBefore, readAfter := c.reads(s.area, oldVersion), c.reads(s.area, len(c.versions)-1)
 	known, unused := map[holder]*person{}, !s.staysUsed()
 	for _, p := range s.pairs {
 		before, after := readBefore(p.caller), readAfter(p.caller)
@@ -59,16 +53,16 @@ func (c *comparison) people(s *sampled) (list []*person) {
 			known[p.caller.person()], list = who, append(list, who)
 		}
 		if before {
-			who.before, who.read[0] = p.before, true
+			who.before, who.read[oldVersion] = p.before, true
 		}
 		if after {
-			who.after, who.read[1] = p.after, true
+			who.after, who.read[newVersion] = p.after, true
 		}
 	}
 	return list
 }
 
-func (p *person) alwaysRead() bool { return p.read[0] && p.read[1] }
+func (p *person) alwaysRead() bool { return p.read[oldVersion] && p.read[newVersion] }
 
 // admitted is what one version does with the callers of a request.
 type admitted struct {
@@ -78,7 +72,8 @@ type admitted struct {
 
 func (c *comparison) admittedBy(version int, people []*person) admitted {
 	unread := func(p *person) bool { return !p.read[version] }
-	return admitted{slices.DeleteFunc(slices.Clone(people), unread), func(p *person) *cell { return c.cellOf(&p.pair, version) }}
+	cellOf := func(p *person) *cell { return either(c.versions[version] == c.after, p.after, p.before) }
+	return admitted{slices.DeleteFunc(slices.Clone(people), unread), cellOf}
 }
 
 // split returns the traits of the selected callers that meet the route's needs, and of those that do not. It keeps only the listed traits.
@@ -122,21 +117,31 @@ type fact struct {
 	needs *[traits]string
 	// total means that anybody or nobody gets in, so the other facts add nothing.
 	total bool
+	// anyCredential means that the value asks for nothing but a credential.
+	anyCredential bool
 }
 
-// facts returns the who lines of a version. Each version has the same topics in the same order, from topicNeeds to topicPlaces.
-func (c *comparison) facts(s *sampled, version int, people []*person) []fact {
+// access is the facts of one version. Each version has the same details in the same order, from the broadest to the most specific.
+type access struct {
+	needs   fact
+	details []fact
+	places  fact
+}
+
+// access returns the who lines of a version.
+func (c *comparison) access(s *sampled, version int, people []*person) *access {
 	a, v := c.admittedBy(version, people), c.versions[version]
-	list := []fact{c.needsFact(a), accountsFact(a, v), rolesFact(a), c.balanceFact(a, people)}
+	found := &access{needs: c.needsFact(a), details: []fact{accountsFact(a, v, s.rule(version)), c.rolesFact(a), c.balanceFact(a, people)}}
 	for _, name := range c.issuers() {
-		list = append(list, c.issuerFact(a, name))
+		found.details = append(found.details, c.issuerFact(a, name))
 	}
 	places := usualPlaces
 	if r := s.area.routes[version]; r != nil {
 		places = addNew(placesOf(&v.Routes[r.Index], accountKey), placesOf(&v.Routes[r.Index], accountSession)...)
 		slices.Sort(places)
 	}
-	return append(list, fact{topic: topicPlaces, value: cmp.Or(placesText(places), "nowhere"), usual: slices.Equal(places, usualPlaces), pairs: list[0].pairs})
+	found.places = fact{topic: topicPlaces, value: cmp.Or(placesText(places), "nowhere"), usual: slices.Equal(places, usualPlaces), pairs: found.needs.pairs}
+	return found
 }
 
 var usualPlaces = []string{placeBearer, placeKey}
@@ -162,20 +167,27 @@ func (c *comparison) needsFact(a admitted) fact {
 		if len(alternatives) > 1 || k == visitor {
 			f.needs = nil
 		}
+		f.anyCredential = k.hasKey() && len(no) == 0
 		break
 	}
 	return f
 }
 
-func accountsFact(a admitted, v *version) fact {
+// accountsFact says whether ordinary accounts get in.
+func accountsFact(a admitted, v *version, rule *route.Rule) fact {
 	f := fact{topic: topicAccounts, pairs: a.where(func(who *caller, result *cell) bool { return who.kind.ofAccount() && result.admitted() })}
-	lacksScope := func(who *caller, result *cell) bool { return who.kind.ofAccount() && result.beyondSelfService() }
+	unlisted := func(scope string) bool {
+		return v.SelfService != nil && !v.set.Lists(scope) && !v.set.ForeignScope(scope)
+	}
+	lacksScope := func(who *caller, result *cell) bool {
+		return who.kind.ofAccount() && result.refusedWith("insufficient_scope")
+	}
 	switch {
 	case slices.ContainsFunc(f.pairs, func(p *pair) bool { return p.caller.isStranger() }) && !v.Auth.RegistrationClosed:
 		f.value = "ANYBODY WHO REGISTERS gets in"
 	case f.pairs != nil:
-		f.value, f.usual = either(v.Auth.RegistrationClosed, "existing ones get in", "some get in"), true
-	case a.where(lacksScope) != nil:
+		f.value, f.usual = either(v.Auth.RegistrationClosed, "existing ones get in", "some get in"), len(rule.Scopes) == 0 // a scope looks like a guard
+	case a.where(lacksScope) != nil && slices.ContainsFunc(rule.Scopes, unlisted):
 		f.value = "refused, because scopes.self_service lacks the scope"
 	default:
 		f.value, f.usual = "refused", true
@@ -183,10 +195,11 @@ func accountsFact(a admitted, v *version) fact {
 	return f
 }
 
-func rolesFact(a admitted) fact {
+func (c *comparison) rolesFact(a admitted) fact {
 	yes, no := a.split(func(who *caller) bool { return who.kind.hasSession() }, byRole)
-	f := fact{topic: topicRoles, value: either(yes == nil, "none", "all"), usual: yes == nil || len(no) == 0}
-	f.pairs = a.where(func(who *caller, result *cell) bool { return who.kind.hasSession() && result.admitted() })
+	f := fact{topic: topicRoles, pairs: a.where(func(who *caller, result *cell) bool { return who.kind.hasSession() && result.admitted() })}
+	none := yes == nil || (f.pairs == nil && c.before != nil) // in a change, it is news if they get past a balance
+	f.value, f.usual = either(none, "none", "all"), none || len(no) == 0
 	if !f.usual {
 		f.value += " but " + list(valuesOf(no, byRole), "and")
 	}

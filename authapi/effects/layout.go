@@ -16,15 +16,13 @@ import (
 type placed struct {
 	Effect
 	line
-	area int // the index of the first
+	area   int    // the index of the first
+	places string // the part of the heading that names the requests
 }
 
-// effects returns the merged rows. complete means that all requests have been sampled.
-func (m *merger) effects(areas []*area, complete bool) []Effect {
+// placeRows returns the merged rows, and those about moved routes.
+func (m *merger) placeRows(areas []*area) []placed {
 	all := m.moves()
-	if complete {
-		all = append(all, m.idlePolicies()...)
-	}
 	for _, r := range m.rows {
 		who := m.name(r.yes, r.no)
 		slices.SortFunc(r.olds, func(a, b string) int { return cmp.Or(len(a)-len(b), cmp.Compare(a, b)) })
@@ -35,17 +33,18 @@ func (m *merger) effects(areas []*area, complete bool) []Effect {
 			if r.named || r.hidden {
 				e.Line.Subject = strings.TrimPrefix(e.Line.Subject+", for "+who.text, ", ")
 			}
-			e.Heading = m.heading(r, part, areas)
+			places := m.heading(r, part, areas)
+			e.Heading = strings.TrimPrefix(rankWords[r.rank]+": "+places, ": ")
 			for _, a := range part {
 				e.Requests, e.Shows = append(e.Requests, a.request(r.methods[a])), append(e.Shows, m.shownBy(r, a)...)
 			}
 			if r.isOnCard() && r.methodsAt(part[0]) != passingMethods(part[0]) {
 				e.Line.Subject = strings.TrimSuffix(r.methodsAt(part[0])+", "+e.Line.Subject, ", ")
 			}
-			all = append(all, placed{e, r.line, part[0].index})
+			all = append(all, placed{e, r.line, part[0].index, places})
 		}
 	}
-	return ordered(all)
+	return all
 }
 
 // ordered numbers the lines in the order of the text, and returns them in the order of their kinds.
@@ -60,7 +59,7 @@ func ordered(all []placed) []Effect {
 			cmp.Compare(a.policy, b.policy), cmp.Compare(a.topic, b.topic), cmp.Compare(a.Line.Subject, b.Line.Subject), cmp.Compare(a.now, b.now),
 		)
 	})
-	anyShown := slices.ContainsFunc(all, func(p placed) bool { return !p.hidden })
+	anyShown := slices.ContainsFunc(all, func(p placed) bool { return !p.hidden && p.Renames == nil && p.rank != rankTrial })
 	list, said := make([]Effect, len(all)), map[string]bool{}
 	for i, p := range slices.Backward(all) { // a remark stays at its last line, which is nearest to the question
 		p.Text, p.Line.Order = p.sentence(), i+1
@@ -109,7 +108,8 @@ func (m *merger) moves() (rows []placed) {
 		case now == nil:
 			add(old.Name, "removed from "+m.before.placeOf(old), advice, "routes."+old.Name)
 		case now.Name != old.Name:
-			add(old.Name, "now named "+now.Name, "", "routes."+old.Name, "routes."+now.Name)
+			add(old.Name, "now named "+now.Name, "")
+			rows[len(rows)-1].Renames = []string{old.Name, now.Name}
 		case !now.SamePlace(old):
 			add(old.Name, "from "+m.before.placeOf(old)+" to "+m.after.placeOf(now), advice, below("routes."+old.Name, placeFields)...)
 		}
@@ -120,12 +120,11 @@ func (m *merger) moves() (rows []placed) {
 // idlePolicies returns the rows about new policies that count nobody. All requests must have been sampled.
 func (m *merger) idlePolicies() (rows []placed) {
 	for _, p := range m.after.Limits.Policies {
-		forChecks := slices.Contains(p.By, policy.ByCheck) || slices.Contains(p.By, policy.ByDescriptor)
-		if m.counting[cmp.Or(p.OriginalName, p.Name)] || forChecks || (m.before != nil && !m.isNew(p.Name)) {
+		if m.counting[cmp.Or(p.OriginalName, p.Name)] || policy.ForChecks(&p) || p.Shadow || (m.before != nil && !m.isNew(p.Name)) {
 			continue
 		}
-		l := line{rank: rankSpares, kind: Still, section: sectionLimit}
-		l.now = either(p.Shadow, "a shadow policy, which refuses nobody", "NOBODY who gets in has all that its by, routes, methods and plans ask for")
+		l := line{rank: rankSpares, kind: Still, section: sectionLimit, policy: p.Name}
+		l.now = "NOBODY who gets in has all that its by, routes, methods and plans ask for"
 		rows = append(rows, unplaced(l, "counts nobody:", p.Name, "", "limits.policies."+p.Name))
 	}
 	return rows
@@ -169,7 +168,7 @@ func (a *area) request(methods []string) Request {
 	return r
 }
 
-// heading names the rank and the requests of a part of a row.
+// heading names the requests of a part of a row.
 func (m *merger) heading(r *row, part, areas []*area) string {
 	first := part[0]
 	if m.before == nil {
@@ -190,9 +189,9 @@ func (m *merger) heading(r *row, part, areas []*area) string {
 		places = m.placesText(part)
 	}
 	if methods != "" {
-		places = methods + " at " + places
+		return methods + " at " + places
 	}
-	return rankWords[r.rank] + ": " + places
+	return places
 }
 
 // cardHeading names an area of a table, with the methods that get in.
@@ -201,7 +200,7 @@ func cardHeading(a *area) string {
 		return "basic limits"
 	}
 	name := "no route"
-	if r := a.routes[0]; r != nil {
+	if r := a.routes[onlyVersion]; r != nil {
 		name = r.Name
 	}
 	return name + "  " + strings.TrimSpace(passingMethods(a)+" "+a.name())
@@ -217,7 +216,7 @@ func (m *merger) placesText(part []*area) string {
 	var ends []string
 	names := map[string][]string{}
 	for _, a := range part {
-		was, is := a.routes[0], a.routes[1]
+		was, is := a.routes[oldVersion], a.routes[newVersion]
 		name, end := a.name(), ""
 		switch own := is != nil && m.after.home[is].Area == a.Area; {
 		case a.arrival:
@@ -231,7 +230,7 @@ func (m *merger) placesText(part []*area) string {
 			}
 		case is == nil && was != nil:
 			end = "no route"
-		case a.fellToOther():
+		case a.fell:
 			end = "the route " + is.Name
 		case is != nil && slices.Contains(part, m.after.home[is]):
 			continue // it is a part of that route

@@ -14,6 +14,7 @@ type rank int
 const (
 	rankCard rank = iota // a line of a table
 	rankMoves
+	rankTrial
 	rankChanges
 	rankNewRoute
 	rankNewPlan
@@ -43,7 +44,8 @@ const (
 	sectionApp
 )
 
-// line is one statement about some callers of a request. The logic reads only the fields that are no words.
+// line is one statement about some callers of a request. Equal words merge lines, and show that a value has not changed. No other
+// logic reads the words.
 type line struct {
 	rank    rank
 	kind    string
@@ -62,6 +64,9 @@ func (l *line) isOnCard() bool { return l.rank == rankCard || l.rank == rankNewR
 
 // direction is how a value changes for callers. Both fields are set if a part goes each way.
 type direction struct{ opens, closes bool }
+
+// change returns the direction of an amount that callers pay or must have.
+func change(was, now int64) direction { return direction{opens: now < was, closes: now > was} }
 
 func (d direction) or(other direction) direction {
 	return direction{opens: d.opens || other.opens, closes: d.closes || other.closes}
@@ -116,7 +121,9 @@ func (c *comparison) findings(s *sampled, people []*person) findings {
 	wasUsed := slices.ContainsFunc(s.pairs, func(p pair) bool { return p.before.admitted() })
 	balanceGoes := slices.ContainsFunc(list, func(f *finding) bool { return f.topic == topicCounted && f.rank == rankCheaper })
 	for _, f := range list {
-		f.hidden = f.hidden || (balanceGoes && f.topic == topicNoBalance && f.rank == rankLetsIn)
+		if balanceGoes && f.topic == topicNoBalance && f.rank == rankLetsIn { // one card has the cause and its effect
+			f.rank = rankCheaper
+		}
 		losesPayment := f.rank >= rankCheaperInPart && f.rank <= rankFree
 		switch {
 		case anybodyGetsIn && losesPayment && f.topic == topicCounted:
@@ -127,7 +134,7 @@ func (c *comparison) findings(s *sampled, people []*person) findings {
 		case f.rank == rankRefuses && f.topic == topicNeeds:
 			f.now, f.gathers = "only those whom the moved route admits", true
 		default: // its own earlier card says the rest, unless the path's callers gain something or pay more
-			f.hidden = f.hidden || !wasUsed || (f.rank < rankCheaperInPart && f.rank != rankCostsMore)
+			f.hidden = f.hidden || (!wasUsed && f.rank < rankSwaps) || (f.rank < rankCheaperInPart && f.rank != rankCostsMore)
 		}
 	}
 	return list

@@ -116,12 +116,12 @@ func (c *comparison) groups() []group {
 		}
 		return list
 	}
-	tokens := c.audiences()
+	tokens, sells := c.audiences(), slices.ContainsFunc(c.versions, (*version).sells)
 	credentials := slices.Concat(of(accountSession, sellerSession), of(keyKinds...), tokens)
 	groups := []group{
 		{"visitors", of(visitor)}, {"requests with the application's own Bearer token", of(otherService)},
 		{"signed-in ordinary accounts", of(accountSession)}, {"your signed-in staff", of(sellerSession)},
-		{"ordinary accounts' keys", of(accountKey)}, {"customers' keys", of(customerKey)}, {"keys without an owner", of(ownerlessKey)},
+		{"ordinary accounts' keys", of(accountKey)}, {either(sells, "customers' keys", "keys with an owner"), of(customerKey)}, {"keys without an owner", of(ownerlessKey)},
 	}
 	for _, who := range tokens {
 		name := "tokens of " + who.issuer
@@ -131,7 +131,8 @@ func (c *comparison) groups() []group {
 		groups = append(groups, group{name, []class{who}})
 	}
 	return append(groups, group{"ordinary accounts", of(accountSession, accountKey)}, group{"signed-in users", of(accountSession, sellerSession)},
-		group{"a seller's keys", of(customerKey, ownerlessKey)}, group{"keys", of(keyKinds...)}, group{"other issuers' tokens", tokens},
+		group{either(sells, "a seller's keys", "your own keys"), of(customerKey, ownerlessKey)},
+		group{"keys", of(keyKinds...)}, group{"other issuers' tokens", tokens},
 		group{everyCredential, credentials}, group{"everybody", append(credentials, class{kind: visitor})})
 }
 

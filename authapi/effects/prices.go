@@ -1,7 +1,9 @@
 package effects
 
 import (
+	"cmp"
 	"iter"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -9,7 +11,6 @@ import (
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/price"
 	"sluice/authapi/requestlog"
-	"sluice/limiter"
 )
 
 // This file compares prices as the settings write them. The made-up responses show only what those cannot.
@@ -47,10 +48,10 @@ func (p *priced) values(tag string) map[topic]value {
 	if p == nil {
 		return nil
 	}
-	fixed, isBalance := amount(p.Cost, number(p.Cost)+" a request"), p.Rule.Algorithm == limiter.Balance
-	fixed.usual = p.Cost == 1 && !isBalance // the limit says "requests"
+	fixed := amount(p.Cost, number(p.Cost)+" a request")
+	fixed.usual = p.Cost == 1 && !isBalance(*p.Spending) // the limit says "requests"
 	values := map[topic]value{topicPrice: fixed, topicRefund: p.refund()}
-	if isBalance {
+	if isBalance(*p.Spending) {
 		values[topicBalance] = value{text: "one balance " + counterText(p.Spending)}
 	}
 	if !p.ReadsResponse {
@@ -61,22 +62,33 @@ func (p *priced) values(tag string) map[topic]value {
 	if p.Tagged && tag != "" {
 		row = p.Prices.For(matching(tag))
 	}
+	unstated := p.units(response{tag: tag, usage: statesNothing})
 	if row.Finder == nil {
-		q := p.quotes[slices.IndexFunc(p.quotes, func(q quote) bool { return q.response == response{tag: tag, usage: statesNothing} })]
-		values[topicPrice] = amount(q.units, number(q.units)+" a request")
+		values[topicPrice] = amount(unstated, number(unstated)+" a request")
 		return values
 	}
 	s := row.Source(p.policy.Cost)
-	values[topicPrice], values[topicDefault] = fieldsValue(&s), amount(row.DefaultCost(p.Cost), number(row.DefaultCost(p.Cost)))
+	values[topicPrice], values[topicDefault] = fieldsValue(&s), amount(unstated, number(unstated))
+	if perKiB := p.policy.HoldPerKiB; s.Default == 0 && perKiB > 0 { // the hold is charged in place of the default
+		values[topicDefault] = value{text: number(unstated) + perKiBText(perKiB), amounts: map[string]int64{"": unstated, "KiB": perKiB}}
+	}
 	if s.Tokens != nil {
 		values[topicPrice], values[topicSurcharges] = sheetValue(s.Tokens), fieldsValue(&s)
 	}
-	values[topicPerEvent] = perEventValue(&s)
+	values[topicPerEvent] = perEventValue(&s, unstated)
 	return values
 }
 
-// perEventValue has its amount in millionths.
-func perEventValue(s *price.Source) value {
+// units returns the price of a made-up response.
+func (p *priced) units(r response) int64 {
+	if !p.ReadsResponse {
+		return p.Cost
+	}
+	return p.quotes[slices.IndexFunc(p.quotes, func(q quote) bool { return q.response == r })].units
+}
+
+// perEventValue has its amount in millionths. Events add at most the default.
+func perEventValue(s *price.Source, byDefault int64) value {
 	v := amount(s.PerEvent*1e6, number(s.PerEvent)+" for each event")
 	v.usual = s.PerEvent == 0
 	switch {
@@ -85,6 +97,7 @@ func perEventValue(s *price.Source) value {
 	case v.usual:
 		v.text, v.amounts[""] = "the default", math.MaxInt64
 	}
+	v.amounts[""] = min(v.amounts[""], min(byDefault, math.MaxInt64/1_000_000)*1e6)
 	return v
 }
 
@@ -125,19 +138,25 @@ func fieldsValue(s *price.Source) value {
 	return v
 }
 
+func perKiBText(units int64) string { return ", and " + number(units) + " for each KiB of the body" }
+
 func (p *priced) hold() value {
-	v := value{text: number(p.Cost), amounts: map[string]int64{"": p.Cost, "KiB": p.policy.HoldPerKiB}}
-	if p.policy.HoldPerKiB > 0 {
-		v.text += ", and " + number(p.policy.HoldPerKiB) + " for each KiB of the body,"
-	}
-	v.text += " must be there at the start"
-	return v
+	text := number(p.Cost) + either(p.policy.HoldPerKiB > 0, perKiBText(p.policy.HoldPerKiB)+",", "") + " must be there at the start"
+	return value{text: text, amounts: map[string]int64{"": p.Cost, "KiB": p.policy.HoldPerKiB}}
 }
 
+// refund has no amounts, because priceLine compares each status.
 func (p *priced) refund() value {
-	v := value{text: "none: failed requests pay too", usual: p.Rule.Algorithm != limiter.Balance && !p.ReadsResponse, amounts: map[string]int64{}}
-	for _, status := range p.policy.Refund {
-		v.text, v.usual, v.amounts[status] = "after "+list(p.policy.Refund, "or"), false, -1
+	v := value{text: "none: failed requests pay too", usual: !isBalance(*p.Spending) && !p.ReadsResponse}
+	if len(p.policy.Refund) > 0 {
+		v.text, v.usual = "after "+list(p.policy.Refund, "or"), false
+	}
+	switch units := p.units(response{usage: statesError}); {
+	case !p.ReadsResponse:
+	case len(p.policy.Refund) == 0:
+		v.text = "none: a failed request without usage pays " + number(units)
+	case units > 0:
+		v.text += "; another failed request without usage pays " + number(units)
 	}
 	return v
 }
@@ -183,29 +202,34 @@ func (c *comparison) priceLines(old, now *priced) (lines []remarked) {
 	for _, tag := range tags {
 		was, is := old.values(tag), now.values(tag)
 		for _, t := range priceTopics {
-			changes[t] = append(changes[t], priceLine(old, now, t, was[t], is[t]))
+			changes[t] = append(changes[t], priceLine(old, now, tag, t, was[t], is[t]))
 		}
 	}
 	for _, t := range priceTopics {
 		lines = append(lines, byTag(tags, changes[t], now.Prices != nil && price.ByModel(now.Prices))...)
 	}
+	for i := range lines {
+		if l := &lines[i]; l.topic == topicUnpriced && !now.unpriced().usual && !price.ByModel(now.Prices) {
+			l.remark = cmp.Or(l.remark, "token_prices would bill all formats alike.")
+		}
+	}
 	// A response can pay less although no price is lower, as when the gateway no longer asks for its usage.
-	opens := slices.ContainsFunc(lines, func(l remarked) bool { return l.kind == Opens })
+	opens := slices.ContainsFunc(lines, func(l remarked) bool { return l.kind == Opens && l.topic != topicHold })
 	for was, is := range bothQuotes(old, now) {
-		if (is.units < was.units && !opens) || (is.units > was.units && lines == nil) {
+		if d := change(was.units, is.units); (d.opens && !opens) || (d.closes && lines == nil) {
 			l := line{section: sectionPays, policy: now.Policy, topic: topicResponses, was: number(was.units), now: number(is.units)}
 			l.detail = responsesText([]response{is.response}, nil)
-			l.hidden = lines != nil || (was.basis != requestlog.BasisDefault && is.basis != requestlog.BasisDefault && is.units > 0)
-			lines = append(lines, remarked{line: rateLimit(l, direction{opens: is.units < was.units, closes: is.units > was.units})})
-			opens = is.units < was.units
+			l.hidden = d.closes && was.basis != requestlog.BasisDefault && is.basis != requestlog.BasisDefault
+			lines, opens = append(lines, remarked{line: rateLimit(l, d)}), d.opens
 		}
 	}
 	return lines
 }
 
-// priceLine returns the line of a part of a price, or the zero line if there is none. A value without a text does not apply.
-func priceLine(old, now *priced, t topic, was, is value) line {
-	l := line{section: sectionPays, policy: now.Policy, topic: t, was: was.text, now: is.text}
+// priceLine returns the line of a part of a tag's price, or the zero line if there is none. A value without a text does not apply.
+func priceLine(old, now *priced, tag string, t topic, was, is value) line {
+	isMoney := policy.HasPrice(now.policy) || (old != nil && policy.HasPrice(old.policy))
+	l := line{section: either(isMoney, sectionPays, sectionLimit), policy: now.Policy, topic: t, was: was.text, now: is.text}
 	switch {
 	case is.text == "", was.text == is.text, was.text == "" && is.usual, t == topicBalance && old != nil:
 		return line{}
@@ -214,22 +238,30 @@ func priceLine(old, now *priced, t topic, was, is value) line {
 	case old == nil:
 		return l
 	}
+	// Amounts for other things, such as a fixed price and one for tokens, can only be compared by the responses.
+	sameParts := maps.EqualFunc(was.amounts, is.amounts, func(int64, int64) bool { return true })
 	var d direction
-	for name, n := range was.amounts {
-		d = d.or(direction{opens: is.amounts[name] < n, closes: is.amounts[name] > n})
-	}
-	for name, n := range is.amounts {
-		d = d.or(direction{opens: n < was.amounts[name], closes: n > was.amounts[name]})
-	}
-	if t == topicUnpriced {
+	switch {
+	case t == topicRefund:
+		paid, pays := old.units(response{usage: statesError}), now.units(response{usage: statesError})
+		for status := firstError; status <= lastError; status++ {
+			d = d.or(change(either(policy.Refunds(old.policy, status), 0, paid), either(policy.Refunds(now.policy, status), 0, pays)))
+		}
+	case t == topicUnpriced, !sameParts && (t == topicPrice || was.text == "") && t != topicHold:
 		for was, is := range bothQuotes(old, now) {
-			d = d.or(direction{opens: is.units < was.units, closes: is.units > was.units})
+			if is.tag == tag {
+				d = d.or(change(was.units, is.units))
+			}
+		}
+	default:
+		for _, name := range slices.Concat(slices.Collect(maps.Keys(was.amounts)), slices.Collect(maps.Keys(is.amounts))) {
+			d = d.or(change(was.amounts[name], is.amounts[name]))
 		}
 	}
 	return rateLimit(l, d)
 }
 
-// bothQuotes yields the old and the new price of each made-up response. old may be nil.
+// bothQuotes yields the old and the new price of each made-up response but the error, which the refund's line has. old may be nil.
 func bothQuotes(old, now *priced) iter.Seq2[quote, quote] {
 	return func(yield func(was, is quote) bool) {
 		if old == nil {
@@ -240,7 +272,7 @@ func bothQuotes(old, now *priced) iter.Seq2[quote, quote] {
 			if old.quotes != nil {
 				was = old.quotes[i]
 			}
-			if !yield(was, either(now.quotes != nil, q, is)) {
+			if q.usage != statesError && !yield(was, either(now.quotes != nil, q, is)) {
 				return
 			}
 		}

@@ -24,14 +24,9 @@ type area struct {
 	changed bool                   // its route's settings differ between the versions
 	isNew   bool                   // it is the own place of a new route
 	arrival bool                   // a moved route takes it over
+	fell    bool                   // another route that was there before takes it over
 	// origin is nil, unless the area compares a moved route with itself. The old version then decides the requests of origin.
 	origin *route.Area
-}
-
-// fellToOther reports whether a route that was there before takes over the area's requests.
-func (a *area) fellToOther() bool {
-	was, is := a.routes[0], a.routes[1]
-	return was != nil && is != nil && was.Name != is.Name && !a.isNew
 }
 
 // matchRoutes finds what each route has become. A route stays itself if it keeps its name or its place.
@@ -63,7 +58,8 @@ func (c *comparison) addMoves(list []*area) []*area {
 		old, home := c.earlier[now], c.after.home[now]
 		from := c.before.home[old]
 		moved := from != nil && !old.SamePlace(now) && !from.Within(home.Area) // a route that only grows is news for its new paths
-		a.isNew, a.arrival = old == nil && a == home, moved && a.routes[0] != old
+		a.isNew, a.arrival = old == nil && a == home, moved && a.routes[oldVersion] != old
+		a.fell = a.routes[oldVersion] != nil && a.routes[oldVersion] != old && !a.isNew
 		if a.arrival && a == home {
 			methods := addNew(slices.Clone(a.methods), from.methods...)
 			list = append(list, &area{Area: a.Area, index: len(list), routes: []*route.CompiledRoute{old, now}, methods: methods, proxied: a.proxied, origin: from.Area})
@@ -96,13 +92,14 @@ func (c *comparison) areas(ctx context.Context) (list []*area, complete bool) {
 			return list, false
 		}
 		a := &area{Area: from, index: len(list), methods: []string{http.MethodGet, http.MethodPost}}
-		var written []*route.Route
+		var written []route.Route
 		for _, v := range c.versions {
 			r := v.covering(from)
 			a.routes = append(a.routes, r)
 			if r != nil {
 				v.home[r] = cmp.Or(v.home[r], a) // an area comes before those within it
-				written, a.proxied = append(written, &v.Routes[r.Index]), a.proxied || r.Upstreams != nil
+				written, a.proxied = append(written, v.Routes[r.Index]), a.proxied || r.Upstreams != nil
+				written[len(written)-1].Name, written[len(written)-1].Parent = "", "" // the order of the samples decides how rows merge
 			}
 			a.addMethods(v, r)
 		}

@@ -1,6 +1,7 @@
 package effects
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -32,6 +33,7 @@ const (
 	streamWithout              // a stream that states nothing
 	statesFields               // sampleTokens in each of a policy's own fields
 	statesNothing
+	statesError // a failure that is not refunded, and states no usage
 )
 
 // response identifies a made-up response.
@@ -51,17 +53,8 @@ type quote struct {
 
 // name names the response in JSON.
 func (r *response) name() string {
-	parts := []string{[...]string{"tokens", "cached", "unasked", "no_usage", "fields", "no_cost"}[r.usage]}
-	if r.format != "" {
-		parts = append(parts, r.format)
-	}
-	if r.streamed {
-		parts = append(parts, "stream")
-	}
-	if r.tag != "" {
-		parts = append(parts, "tag="+r.tag)
-	}
-	return strings.Join(parts, " ")
+	stated := [...]string{"tokens", "cached", "unasked", "no_usage", "fields", "no_cost", "error"}[r.usage]
+	return stated + prefixed(" ", r.format) + either(r.streamed, " stream", "") + prefixed(" tag=", r.tag)
 }
 
 // format is how a provider states its usage. In its texts, [1] is the model, [2] the input without cached tokens, [3] the output,
@@ -155,16 +148,29 @@ func (c *comparison) responses(s *sampled, stored string) (list []response) {
 		}
 		list = append(list, response{tag: tag, usage: statesNothing})
 	}
-	return list
+	return append(list, response{usage: statesError})
 }
 
 // quote prices the responses to an admitted request.
-func (c *comparison) quote(d *edge.Sampled, s *sampled, l *policy.Spending) (quotes []quote) {
-	for _, r := range c.responses(s, l.Stored) {
-		cost := gateway.Quote(d, l.Stored, r.path(s.area), func(asked bool) (http.Header, string) { return r.write(d.Route, asked) })
+func (c *comparison) quote(d *edge.Sampled, s *sampled, p *policy.Policy) (quotes []quote) {
+	stored := cmp.Or(p.OriginalName, p.Name)
+	for _, r := range c.responses(s, stored) {
+		cost := gateway.Quote(d, stored, r.path(s.area), r.status(p), func(asked bool) (http.Header, string) { return r.write(d.Route, asked) })
 		quotes = append(quotes, quote{r, cost.Units, cost.Basis})
 	}
 	return quotes
+}
+
+// The statuses that a policy can refund.
+const firstError, lastError = 400, 599
+
+// status returns the response's status. An error has one that the policy does not refund, if there is one.
+func (r *response) status(p *policy.Policy) int {
+	status := either(r.usage == statesError, firstError, http.StatusOK)
+	for status < lastError && policy.Refunds(p, status) {
+		status++
+	}
+	return status
 }
 
 // path returns the path of the request that gets the response. Below a prefix, each format has its own.
@@ -184,7 +190,7 @@ func (r *response) write(at *route.CompiledRoute, asked bool) (http.Header, stri
 	if at.Settings.TagHeader != "" {
 		header.Set(at.Settings.TagHeader, tag)
 	}
-	if r.usage == statesFields || r.usage == statesNothing {
+	if r.usage >= statesFields {
 		return header, r.writeFields(header, at.Settings.TagField, tag)
 	}
 	f := chat

@@ -58,6 +58,9 @@ func startServer(t *testing.T, settings *effects.Settings) *server {
 			w.Header()[name] = values
 		}
 		w.Header().Set("Got", strings.Split(r.URL.Path, "/")[1]+s.identity(r.Header))
+		if header.Get("Fails") != "" {
+			w.WriteHeader(http.StatusBadRequest)
+		}
 		io.WriteString(w, body)
 	})
 	s.API = apitest.Start(t, func(c *authapi.Config) {
@@ -241,7 +244,7 @@ func (s *server) send(c *effects.Cell, check bool, body string) outcome {
 		}
 		return len(page.Records) > 0
 	})
-	if a.Status != http.StatusOK {
+	if a.Status != http.StatusOK && a.Header.Get("Fails") == "" {
 		return outcome{Status: a.Status, Code: record.Code}
 	}
 	out := outcome{Limits: map[string]string{}, Costs: map[string]int64{}, Got: a.Header.Get("Got")}

@@ -3,7 +3,6 @@ package effects
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"sluice/authapi/policy"
 	"sluice/limiter"
@@ -44,8 +43,8 @@ func (c *comparison) termLines(s *sampled, people []*person) (found findings) {
 		for _, l := range lines {
 			found.add(l.line, l.remark, &p.pair)
 		}
-		if c.before != nil && p.read[1] {
-			c.addSpared(&found, people, p, added, !passed[p.caller.admittedAs()] && !p.before.lacksBalance())
+		if c.before != nil && p.read[newVersion] {
+			c.addUnpaid(&found, s, people, p, c.addSpared(&found, p, added), !passed[p.caller.admittedAs()] && !p.before.lacksBalance())
 		}
 	}
 	for _, f := range found {
@@ -71,7 +70,7 @@ func (c *comparison) termsOf(s *sampled, p *person) (lines []remarked) {
 		return restyle(c.card(s, p), line{rank: rankCard, kind: Admits})
 	}
 	if p.before.admitted() {
-		lines = c.difference(p)
+		lines = c.difference(s, p)
 	}
 	switch {
 	case !p.alwaysRead(): // the line about places says that they were or are visitors
@@ -79,15 +78,17 @@ func (c *comparison) termsOf(s *sampled, p *person) (lines []remarked) {
 	case c.isNewPlan(p.caller.traits[byPlan]) && p.before.admitted():
 		lines = c.asNewPlan(p, lines)
 	}
-	if !s.area.isNew || !p.read[1] {
+	if !s.area.isNew || !p.read[newVersion] {
 		return lines
 	}
 	changed := slices.Clone(lines)
 	for _, l := range restyle(c.card(s, p), line{rank: rankNewRoute, kind: Still}) {
-		compared := slices.ContainsFunc(changed, func(other remarked) bool { return other.policy == l.policy })
+		compared := slices.ContainsFunc(changed, func(other remarked) bool {
+			return other.policy == l.policy && (l.policy != "" || other.topic == l.topic)
+		})
 		sold := slices.ContainsFunc(p.after.limits, func(s policy.Spending) bool { return s.Policy == l.policy && s.Sold })
 		if !compared && l.topic != topicBalance && (l.section == sectionPays || sold || c.isNew(l.policy)) {
-			l.remark = either(c.isNew(l.policy), l.remark, "")
+			l.remark = either(c.isNew(l.policy) || l.topic == topicUnpriced, l.remark, "")
 			lines = append(lines, l)
 		}
 	}
@@ -124,13 +125,14 @@ func (c *comparison) card(s *sampled, p *person) (lines []remarked) {
 			lines = append(lines, c.policyCard(is, l)...)
 		}
 	}
-	if c.after.sells && !is.pays() {
+	if c.after.sells() && !is.pays() {
 		lines = append(lines, remarked{line: line{section: sectionPays, now: "nothing, because no quota or balance counts the request"}})
 	}
-	for _, l := range appLines(p, is) {
-		if l.now != "" && l.topic != topicOwner && l.topic != topicMetadata {
-			lines = append(lines, remarked{line: l})
-		}
+	if is.route != nil {
+		lines = append(lines, remarked{line: line{section: sectionApp, topic: topicUpstream, now: upstreamText(is.route)}})
+	}
+	if p.caller.kind == issuerToken {
+		lines = append(lines, remarked{line: line{section: sectionApp, topic: topicToken, now: tokenText(is)}})
 	}
 	return lines
 }
@@ -138,11 +140,11 @@ func (c *comparison) card(s *sampled, p *person) (lines []remarked) {
 // policyCard returns the lines of a configured policy that counts a caller. One line has the limits of all plans, so only JSON has a
 // line for each.
 func (c *comparison) policyCard(is *cell, s *policy.Spending) (lines []remarked) {
-	if s.Rule.Algorithm != limiter.Balance {
+	if !isBalance(*s) {
 		l := line{section: sectionLimit, policy: s.Policy, topic: topicCounted, now: c.after.planLimitsText(s)}
 		lines = append(lines, remarked{l, limitAdvice(s)})
-		if own := limitText(s); own != l.now && c.before == nil {
-			l.now, l.hidden = own, true
+		if len(c.after.configured(s.Stored).PlanLimits) > 0 && c.before == nil {
+			l.now, l.hidden = limitText(s), true
 			lines = append(lines, remarked{line: l})
 		}
 	}
@@ -152,7 +154,7 @@ func (c *comparison) policyCard(is *cell, s *policy.Spending) (lines []remarked)
 }
 
 // difference returns how the terms change for a caller that both versions admit.
-func (c *comparison) difference(p *person) (lines []remarked) {
+func (c *comparison) difference(s *sampled, p *person) (lines []remarked) {
 	was, is := p.before, p.after
 	for i := range was.limits {
 		if old := &was.limits[i]; is.counterpart(old) == nil {
@@ -170,28 +172,41 @@ func (c *comparison) difference(p *person) (lines []remarked) {
 			lines = append(lines, remarked{line: l})
 		default:
 			gained := c.policyCard(is, now)
-			gained[0].was = either(gained[0].detail == "", strings.ToLower(notCounted(now)), "")
-			lines = append(lines, restyle(gained, rateLimit(gained[0].line, direction{closes: true}))...)
+			first := &gained[0].line
+			if !isBalance(*now) || !now.Tagged { // otherwise the first line may be about one tag
+				first.was = either(isBalance(*now), "nothing", "not counted")
+			}
+			lines = append(lines, restyle(gained, rateLimit(*first, direction{closes: true}))...)
 		}
 	}
 	if old, now := was.routeCost(), is.routeCost(); old != now && old > 0 && now > 0 {
 		l := line{section: sectionLimit, topic: topicRouteCost, was: number(old), now: number(now)}
-		lines = append(lines, remarked{line: rateLimit(l, direction{opens: now < old, closes: now > old})})
+		lines = append(lines, remarked{line: rateLimit(l, change(old, now))})
 	}
-	olds := appLines(p, was)
-	for i, l := range appLines(p, is) {
-		l.was = olds[i].now
-		if l.was != l.now && l.was != "" && l.now != "" {
-			l.kind, l.rank = Changes, rankChanges
+	return slices.Concat(lines, overriddenCosts(s, p), appChanges(p))
+}
+
+// overriddenCosts returns a line for each fixed price that stays, although the cost in the request's rule changes.
+func overriddenCosts(s *sampled, p *person) (lines []remarked) {
+	old, now := s.rule(oldVersion), s.rule(newVersion)
+	if old.Cost == now.Cost || s.area.fell {
+		return nil
+	}
+	for _, is := range p.after.limits {
+		was := p.before.counterpart(&is)
+		if is.Prices != nil && is.Prices.Untagged.Cost != nil && was != nil && was.Cost == is.Cost {
+			l := rateLimit(line{}, change(old.Cost, now.Cost))
+			l.kind, l.section, l.policy, l.topic = Still, sectionPays, is.Policy, topicPrice
+			l.now = "still " + number(*is.Prices.Untagged.Cost) + " a request, from prices"
 			lines = append(lines, remarked{line: l})
 		}
 	}
 	return lines
 }
 
-// rateLimit rates a line about a limit, or about what callers pay.
+// rateLimit rates a line about a limit, or about what callers pay. A hold only limits, because the cost replaces it.
 func rateLimit(l line, d direction) line {
-	if l.section == sectionPays {
+	if l.section == sectionPays && l.topic != topicHold {
 		return l.rate(d, rankCheaper, rankCheaperInPart, rankCostsMore)
 	}
 	return l.rate(d, rankLooser, rankLooserInPart, rankTighter)
@@ -199,14 +214,21 @@ func rateLimit(l line, d direction) line {
 
 // lostLine says that a limit or a balance no longer counts a caller.
 func (c *comparison) lostLine(was *cell, old *policy.Spending) line {
-	l := line{section: either(old.Sold, sectionPays, sectionLimit), policy: old.Policy, topic: topicCounted, now: notCounted(old)}
+	l := line{section: sectionLimit, policy: old.Policy, topic: topicCounted, now: "not counted"}
+	successor := c.after.configured(old.Stored)
+	if successor != nil {
+		l.policy = successor.Name
+	}
 	switch {
 	case old.Basic:
-		l.section, l.policy, l.topic, l.was, l.now = sectionLimit, "", topicBasic, limitText(old), noLimit
-	case old.Rule.Algorithm == limiter.Balance:
-		l.was = c.before.priced(was, old).values("")[topicPrice].text
+		l.policy, l.topic, l.was, l.now = "", topicBasic, limitText(old), noLimit
+	case isBalance(*old):
+		l.section, l.was, l.now = sectionPays, c.before.priced(was, old).values("")[topicPrice].text, "NOTHING"
 	default:
-		l.was = c.before.planLimitsText(old)
+		l.section, l.was = either(old.Sold && policy.HasPrice(c.before.configured(old.Stored)), sectionPays, sectionLimit), c.before.planLimitsText(old)
+		if successor != nil && successor.Shadow {
+			l.now = trialWords
+		}
 	}
 	return rateLimit(l, direction{opens: true})
 }
@@ -220,15 +242,16 @@ func (c *comparison) limitChange(old, now *policy.Spending) []remarked {
 	if now.Basic {
 		l.policy, l.topic = "", topicBasic
 	}
-	if l.was == l.now {
+	bursts := old.Rule.Algorithm == limiter.TokenBucket || now.Rule.Algorithm == limiter.TokenBucket
+	if old.Rule != now.Rule && old.Rule.Limit == now.Rule.Limit && old.Rule.Length() == now.Rule.Length() && !bursts {
 		l.was, l.now = l.was+algorithmText(old), l.now+algorithmText(now)
 	}
 	d := direction{
 		opens:  admitsMore(now.Rule, old.Rule) || !countsTogether(now, old),
 		closes: admitsMore(old.Rule, now.Rule) || !countsTogether(old, now),
 	}
-	if now.Rule.Algorithm == limiter.Balance || old.Rule.Algorithm == limiter.Balance {
-		l.section, d = sectionPays, direction{opens: true, closes: true}
+	if isBalance(*now) { // other credits pay the same price
+		d = direction{opens: true, closes: true}
 	}
 	return []remarked{{rateLimit(l, d), limitAdvice(now)}}
 }
@@ -256,21 +279,22 @@ func countsTogether(a, b *policy.Spending) bool {
 	return (!a.OfRoute || b.OfRoute) && !slices.ContainsFunc(a.By, func(d policy.Dimension) bool { return !follows(d) })
 }
 
-// appLines returns what the application gets. Each result has the same topics, and a value is "" if it does not apply.
-func appLines(p *person, in *cell) []line {
-	upstream, token := "", ""
-	if in.route != nil {
-		upstream = upstreamText(in.route)
+// appChanges returns how what the application gets changes.
+func appChanges(p *person) (lines []remarked) {
+	was, is := p.before, p.after
+	add := func(t topic, differs bool, text func(*cell) string) {
+		if differs {
+			lines = append(lines, remarked{line: line{rank: rankChanges, kind: Changes, section: sectionApp, topic: t, was: text(was), now: text(is)}})
+		}
 	}
-	if p.caller.kind == issuerToken {
-		token = either(in.token, "passed on", "removed (see forward_token)")
+	if was.route != nil && is.route != nil {
+		strips := is.route.Upstreams != nil && was.route.Settings.StripPrefix != is.route.Settings.StripPrefix
+		add(topicUpstream, strips || !slices.Equal(upstreamsOf(was.route), upstreamsOf(is.route)), func(in *cell) string { return upstreamText(in.route) })
 	}
-	return []line{
-		{section: sectionApp, topic: topicUpstream, now: upstream},
-		{section: sectionApp, topic: topicToken, now: token},
-		{section: sectionApp, topic: topicOwner, now: cmp.Or(in.owner, "none")},
-		{section: sectionApp, topic: topicMetadata, now: either(in.metadata, "passed on", "not passed on")},
-	}
+	add(topicToken, p.caller.kind == issuerToken && was.token != is.token, tokenText)
+	add(topicOwner, was.owner != is.owner, func(in *cell) string { return cmp.Or(ownerWords[in.owner], "none") })
+	add(topicMetadata, was.metadata != is.metadata, func(in *cell) string { return either(in.metadata, "passed on", "not passed on") })
+	return lines
 }
 
 // isNew reports whether only the new version has the policy with this name.
@@ -300,7 +324,7 @@ func (c *comparison) asNewPlan(p *person, lines []remarked) []remarked {
 		if !now.Basic {
 			limits := c.after.configured(now.Stored).PlanLimits
 			_, hasOwn := limits[c.planName(p.caller.traits[byPlan])]
-			if plansMatter := now.Sold || len(limits) > 0; !plansMatter || now.Rule.Algorithm == limiter.Balance {
+			if plansMatter := now.Sold || len(limits) > 0; !plansMatter || isBalance(*now) {
 				continue
 			}
 			l.policy, l.topic = now.Policy, topicLimit
@@ -317,42 +341,61 @@ func (c *comparison) newlyCounting(people []*person) (added []string) {
 	if c.before == nil {
 		return nil
 	}
-	var old []string
-	for _, p := range people {
-		for _, l := range p.before.limits {
-			old = addNew(old, l.Stored)
-		}
-	}
 	for _, p := range people {
 		for _, l := range p.after.limits {
-			if !l.Basic && !slices.Contains(old, l.Stored) && (p.before.admitted() || c.isNew(l.Policy)) {
-				added = addNew(added, l.Policy)
+			counted := func(other *person) bool { return other.before.spends(l.Stored) }
+			if !l.Basic && !slices.Contains(added, l.Policy) && (p.before.admitted() || c.isNew(l.Policy)) && !slices.ContainsFunc(people, counted) {
+				added = append(added, l.Policy)
 			}
 		}
 	}
 	return added
 }
 
-// addSpared adds a line if the policies that count others leave out an admitted caller. added is the result of newlyCounting.
-// arrives means that no such caller got in before.
-func (c *comparison) addSpared(found *findings, people []*person, p *person, added []string, arrives bool) {
-	counts := func(l policy.Spending) bool { return slices.Contains(added, l.Policy) }
-	newPlan := c.isNewPlan(p.caller.traits[byPlan]) && p.before.admitted() && !p.before.pays()
-	switch {
-	case added != nil && !slices.ContainsFunc(p.after.limits, counts):
+// addSpared adds a line if the policies that count others leave out an admitted caller, and returns those policies. added is the result
+// of newlyCounting. A limit does not make up for a balance.
+func (c *comparison) addSpared(found *findings, p *person, added []string) []string {
+	if slices.ContainsFunc(p.after.limits, func(l policy.Spending) bool { return slices.Contains(added, l.Policy) }) {
+		paysOther := slices.ContainsFunc(p.after.limits, isBalance)
+		added = slices.DeleteFunc(slices.Clone(added), func(name string) bool { return paysOther || c.after.named(name).Rule.Algorithm != limiter.Balance })
+	}
+	if len(added) > 0 {
 		l := line{rank: rankSpares, kind: Still, section: sectionLimit, topic: topicSpared, detail: list(added, "or"), now: sparedText(p.after)}
 		found.add(l, "", &p.pair)
-	case !p.after.pays() && (newPlan || (arrives && !p.after.anonymous)):
-		var sold []string
-		for _, other := range people {
-			for _, l := range other.after.limits {
-				if l.Sold && (arrives || other.caller.class == p.caller.class) {
-					sold = addNew(sold, l.Policy)
-				}
-			}
+	}
+	return added
+}
+
+// addUnpaid adds a line if a caller or a route is new, and does not spend what others do. Each balance is judged by itself. spared are
+// the policies that have a line already. arrives means that no such caller got in before.
+func (c *comparison) addUnpaid(found *findings, s *sampled, people []*person, p *person, spared []string, arrives bool) {
+	newPlan := c.isNewPlan(p.caller.traits[byPlan]) && p.before.admitted()
+	isNew := newPlan || arrives || s.area.isNew
+	if !isNew || p.after.anonymous || slices.ContainsFunc(p.after.limits, isBalance) || s.rule(newVersion).Cost == 0 {
+		return
+	}
+	var byOthers, elsewhere []string
+	for _, sold := range c.after.Limits.Policies {
+		stored, balance := cmp.Or(sold.OriginalName, sold.Name), sold.Rule.Algorithm == limiter.Balance
+		hasLine := p.before.spends(stored) || slices.Contains(spared, sold.Name)
+		if hasLine || !policy.Sells(sold) || (!balance && (p.after.pays() || p.before.pays())) {
+			continue
 		}
-		if sold != nil {
-			found.add(line{rank: rankFree, kind: Opens, section: sectionPays, now: "NOTHING, while others spend " + list(sold, "or")}, "", &p.pair)
+		alike := func(other *person) bool {
+			return other.after.spends(stored) && (arrives || (newPlan && other.caller.class == p.caller.class))
 		}
+		hasMethod := len(sold.Methods) == 0 || slices.Contains(sold.Methods, s.method)
+		switch {
+		case slices.ContainsFunc(people, alike):
+			byOthers = append(byOthers, sold.Name)
+		case balance && s.area.isNew && hasMethod && !c.after.parents.Selects(sold.Routes, p.after.route.Name):
+			elsewhere = append(elsewhere, sold.Name)
+		}
+	}
+	if byOthers != nil {
+		found.add(line{rank: rankFree, kind: Opens, section: sectionPays, now: "NOTHING, while others spend " + list(byOthers, "or")}, "", &p.pair)
+	}
+	if elsewhere != nil {
+		found.add(line{rank: rankFree, kind: Opens, section: sectionPays, now: "spends no " + list(elsewhere, "or") + ", unlike other routes"}, "", &p.pair)
 	}
 }

@@ -1,6 +1,7 @@
 package effects
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 )
@@ -97,7 +98,7 @@ func (m *merger) shownBy(r *row, a *area) []string {
 	}
 	for _, at := range a.routes {
 		if at != nil {
-			keys = append(keys, below("routes."+at.Name, t.route+" "+placeFields)...)
+			keys = append(keys, below("routes."+cmp.Or(m.later[at], at).Name, t.route+" "+placeFields)...)
 		}
 	}
 	switch {

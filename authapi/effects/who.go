@@ -8,13 +8,13 @@ import (
 )
 
 // This file compares who gets in. The values of its lines are those of facts.go. Their direction comes from the callers whose admission
-// changes, and each of those belongs to one line.
+// changes. Each of those belongs to the most specific lines that explain it.
 
 // whoLines returns the lines about admission.
 func (c *comparison) whoLines(s *sampled, people []*person) (list findings) {
 	if c.before == nil {
 		if !s.area.undescribed() {
-			list.addCard(c.facts(s, 0, people), line{rank: rankCard, kind: Admits})
+			list.addCard(c.access(s, onlyVersion, people), line{rank: rankCard, kind: Admits})
 		}
 		return list
 	}
@@ -38,10 +38,10 @@ func (c *comparison) whoLines(s *sampled, people []*person) (list findings) {
 	if same && !registration && !s.area.isNew { // deriving the values takes most of the time
 		return list
 	}
-	old, now := c.facts(s, 0, people), c.facts(s, 1, people)
-	list.addPlaces(&old[len(old)-1], &now[len(now)-1], misplaced)
+	old, now := c.access(s, oldVersion, people), c.access(s, newVersion, people)
+	list.addPlaces(&old.places, &now.places, misplaced)
 	for _, f := range list {
-		f.hidden = f.hidden || (f.kind == Closes && old[0].total && !now[0].total) // a new guard has to read credentials
+		f.hidden = f.hidden || (f.kind == Closes && old.needs.total && !now.needs.total) // a new guard has to read credentials
 	}
 	c.addAdmissions(&list, s, old, now, gained, lost)
 	return list
@@ -57,7 +57,7 @@ func (c *comparison) misplaced(s *sampled) (pairs []*pair) {
 	if !s.staysUsed() {
 		return nil
 	}
-	readBefore, readAfter := c.reads(s.area, 0), c.reads(s.area, 1)
+	readBefore, readAfter := c.reads(s.area, oldVersion), c.reads(s.area, newVersion)
 	for i := range s.pairs {
 		p := &s.pairs[i]
 		if readBefore(p.caller) != readAfter(p.caller) && (p.before.admitted() || p.after.admitted() || p.refusalDiffers()) {
@@ -68,13 +68,13 @@ func (c *comparison) misplaced(s *sampled) (pairs []*pair) {
 }
 
 // addCard adds the facts that a card shows. style has their rank and kind.
-func (list *findings) addCard(facts []fact, style line) {
-	for i, f := range facts {
-		impliedByTotal := i > 0 && facts[0].total && f.topic != topicPlaces && f.topic != topicNoBalance
-		if !f.usual && !impliedByTotal && facts[0].pairs != nil {
+func (list *findings) addCard(a *access, style line) {
+	for _, f := range slices.Concat([]fact{a.needs}, a.details, []fact{a.places}) {
+		impliedByTotal := a.needs.total && f.topic != topicNeeds && f.topic != topicPlaces && f.topic != topicNoBalance
+		if !f.usual && !impliedByTotal && a.needs.pairs != nil {
 			l := style
 			l.section, l.topic, l.detail, l.now = sectionWho, f.topic, f.detail, f.value
-			list.add(l, "", either(f.pairs != nil, f.pairs, facts[0].pairs)...)
+			list.add(l, "", either(f.pairs != nil, f.pairs, a.needs.pairs)...)
 		}
 	}
 }
@@ -95,6 +95,9 @@ func (list *findings) addPlaces(old, now *fact, pairs []*pair) {
 		}
 	}
 	list.addChange(l, either(escapes, "Callers whose credential is not read count as visitors.", ""), gained, lost)
+	for _, f := range *list { // a place does not say whose credentials go there
+		f.named = f.named || (f.topic == topicPlaces && f.kind == Opens && !escapes)
+	}
 	if others != nil {
 		l.kind, l.rank, l.hidden = Changes, rankChanges, true
 		list.add(l, "", others...)
@@ -115,91 +118,108 @@ func (list *findings) addChange(l line, remark string, gained, lost []*pair) ran
 	return rated.rank
 }
 
-// explains reports whether a change of the fact can be why a caller's admission changes.
-func (f *fact) explains(p *pair) bool {
+// explains reports whether the change of a fact can be why a caller's admission changes.
+func explains(old, now *fact, p *pair) bool {
 	if p.before.lacksBalance() || p.after.lacksBalance() {
-		return f.topic == topicNoBalance
+		return now.topic == topicNoBalance
 	}
-	switch f.topic {
+	hasRole := func(other *pair) bool { return other.caller.traits[byRole] == p.caller.traits[byRole] }
+	switch now.topic {
 	case topicAccounts:
 		return p.caller.kind.ofAccount()
 	case topicRoles:
-		return p.caller.kind.hasSession()
+		return p.caller.kind.hasSession() && slices.ContainsFunc(old.pairs, hasRole) != slices.ContainsFunc(now.pairs, hasRole)
 	case topicIssuer:
-		return p.caller.issuer == f.detail
+		return p.caller.issuer == now.detail
 	}
-	return f.topic == topicNeeds
+	return false
 }
 
-// addAdmissions gives each caller whose admission changes to the most specific line that changes too.
-func (c *comparison) addAdmissions(list *findings, s *sampled, old, now []fact, gained, lost []*pair) {
-	needsChange, total := old[0].value != now[0].value, old[0].total || now[0].total
-	if c.before.Auth.RegistrationClosed != c.after.Auth.RegistrationClosed && !now[0].total {
+// addAdmissions adds a line for each changed fact that lets callers in or refuses them. The needs get those that no detail explains.
+func (c *comparison) addAdmissions(list *findings, s *sampled, old, now *access, gained, lost []*pair) {
+	if c.before.Auth.RegistrationClosed != c.after.Auth.RegistrationClosed && !now.needs.total {
 		// The samples have their accounts already, so no cell shows this.
-		strangers := slices.DeleteFunc(slices.Clone(now[0].pairs), func(p *pair) bool { return !p.caller.isStranger() })
+		strangers := matches(now.needs.pairs, func(p *pair) bool { return p.caller.isStranger() })
 		changed := either(c.after.Auth.RegistrationClosed, &lost, &gained)
 		*changed = addNew(*changed, strangers...)
 	}
-	beside := line{rank: rankNewRoute, kind: Still}
-	for i := len(now) - 2; i >= 0; i-- { // the last is about places
-		followsNeeds := i > 0 && needsChange && (total || now[i].usual)
-		if old[i].value == now[i].value || followsNeeds {
+	needsChange, explained := old.needs.value != now.needs.value, []*pair(nil)
+	for i := range now.details {
+		was, is := &old.details[i], &now.details[i]
+		concerned := func(p *pair) bool { return explains(was, is, p) }
+		gains, losses := matches(gained, concerned), matches(lost, concerned)
+		// Only "anybody" and "any credential" imply that more callers get in. After a total, addForgotten adds the details,
+		// but only the old value of a balance's line names callers.
+		namesGains := is.topic == topicNoBalance && gains != nil
+		implied := (old.needs.total && !namesGains) || now.needs.total || (is.usual && (gains == nil || now.needs.anyCredential))
+		if was.value == is.value || (needsChange && implied) {
 			continue
 		}
-		explains := func(p *pair) bool { return now[i].explains(p) || (i == 0 && needsChange) }
-		l, remark, gains, losses := contrast(&old[i], &now[i]), "", take(&gained, explains), take(&lost, explains)
-		if i == 0 && now[0].pairs == nil {
-			l.rank, l.gathers = rankRefusesAll, true
-		}
-		if l.topic == topicNoBalance && losses != nil {
-			remark = "A rule with cost = 0 is free."
-		}
-		if slices.ContainsFunc(gains, func(p *pair) bool { return p.caller.kind == visitor }) {
-			l.rank, l.gathers, remark = rankLetsAnybodyIn, true, s.tokenAdvice()
-			l.now += either(i == 0, visitorLimitText(gains), "")
-		}
-		rated := list.addChange(l, remark, gains, losses)
-		if i == 0 && (gains != nil || losses != nil) {
-			beside.rank = rated
-		}
+		list.addFact(s, was, is, gains, losses)
+		explained = slices.Concat(explained, gains, losses)
 	}
-	list.addChange(line{section: sectionWho, topic: topicOthers, was: "refused", now: "admitted"}, "", gained, nil)
-	list.addChange(line{section: sectionWho, topic: topicOthers, was: "admitted", now: "refused"}, "", nil, lost)
+	unexplained := func(p *pair) bool { return !slices.Contains(explained, p) }
+	gains, losses := matches(gained, unexplained), matches(lost, unexplained)
+	beside := line{rank: rankNewRoute, kind: Still}
+	switch {
+	case !needsChange:
+		list.addChange(line{section: sectionWho, topic: topicOthers, was: "refused", now: "admitted"}, "", gains, nil)
+		list.addChange(line{section: sectionWho, topic: topicOthers, was: "admitted", now: "refused"}, "", nil, losses)
+	case gains != nil || losses != nil:
+		beside.rank = list.addFact(s, &old.needs, &now.needs, gains, losses)
+	}
 	if beside.rank != rankLetsAnybodyIn {
-		list.addForgotten(s, old, now, beside)
+		list.addForgotten(s, old, now, beside, gained)
 	}
 }
 
+// addFact adds the line of a changed fact, and returns its rank.
+func (list *findings) addFact(s *sampled, old, now *fact, gains, losses []*pair) rank {
+	l, remark := contrast(old, now), ""
+	if l.topic == topicNeeds && now.pairs == nil {
+		l.rank, l.gathers = rankRefusesAll, true
+	}
+	if l.topic == topicRoles && s.area.isNew && gains == nil { // a new route's preview stays short
+		l.was = ""
+	}
+	if l.topic == topicNoBalance && losses != nil {
+		remark = "A rule with cost = 0 is free."
+	}
+	if slices.ContainsFunc(gains, func(p *pair) bool { return p.caller.kind == visitor }) {
+		l.rank, l.gathers, remark = rankLetsAnybodyIn, true, s.tokenAdvice()
+		l.now += either(l.topic == topicNeeds, visitorLimitText(now.pairs), "")
+	}
+	return list.addChange(l, remark, gains, losses)
+}
+
 // addForgotten adds the facts without a line that the author of a change may not expect. beside has the rank of the changed needs.
-func (list *findings) addForgotten(s *sampled, old, now []fact, beside line) {
+func (list *findings) addForgotten(s *sampled, old, now *access, beside line, gained []*pair) {
 	needsChange := beside.rank != rankNewRoute
 	if !needsChange && !s.area.isNew {
 		beside.rank = rankChanges
 	}
-	shown := slices.Clone(now)
-	for i := range shown {
-		f := &shown[i]
-		hasLine := slices.ContainsFunc(*list, func(l *finding) bool { return !l.hidden && l.topic == f.topic && (i == 0 || l.detail == f.detail) })
-		noEarlierCard := (needsChange && old[0].total && (f.topic != topicIssuer || f.pairs != nil)) || (s.area.isNew && i == 0)
-		strangersStay := f.topic == topicAccounts && f.pairs != nil && (needsChange || s.area.isNew)
-		stillRefused := f.topic == topicNoBalance && f.value != old[i].value
-		f.usual = f.usual || hasLine || !(noEarlierCard || strangersStay || stillRefused)
+	review := func(was, f fact) fact {
+		hasLine := slices.ContainsFunc(*list, func(l *finding) bool {
+			return !l.hidden && l.topic == f.topic && (f.topic == topicNeeds || l.detail == f.detail)
+		})
+		noEarlierCard := (needsChange && old.needs.total && (f.topic != topicIssuer || f.pairs != nil)) || (s.area.isNew && f.topic == topicNeeds)
+		accountsStay := f.topic == topicAccounts && f.pairs != nil && (needsChange || s.area.isNew)
+		stillRefused := f.topic == topicNoBalance && f.value != was.value
+		letsIn := noEarlierCard && !now.needs.anyCredential && slices.ContainsFunc(gained, func(p *pair) bool { return explains(&was, &f, p) })
+		f.usual = (f.usual && !letsIn) || hasLine || !(noEarlierCard || accountsStay || stillRefused)
+		return f
+	}
+	shown := &access{needs: review(old.needs, now.needs), places: review(old.places, now.places)}
+	for i := range now.details {
+		shown.details = append(shown.details, review(old.details[i], now.details[i]))
 	}
 	list.addCard(shown, beside)
 }
 
-// take removes the pairs that match from a list, and returns them.
-func take(list *[]*pair, matches func(*pair) bool) (taken []*pair) {
-	*list = slices.DeleteFunc(*list, func(p *pair) bool {
-		if matches(p) {
-			taken = append(taken, p)
-		}
-		return matches(p)
-	})
-	if len(*list) == 0 {
-		*list = nil
-	}
-	return taken
+// matches returns the pairs that test accepts, or nil.
+func matches(pairs []*pair, test func(*pair) bool) []*pair {
+	found := slices.DeleteFunc(slices.Clone(pairs), func(p *pair) bool { return !test(p) })
+	return either(len(found) > 0, found, nil)
 }
 
 // contrast returns the line of a changed fact. If only one need changes, it leaves out the others, so that routes merge that differ in those.
@@ -214,8 +234,12 @@ func contrast(old, now *fact) line {
 			changed = append(changed, t)
 		}
 	}
-	scopesSayAll := len(changed) == 1 && changed[0] == byScopes && *now.needs == [traits]string{byScopes: now.needs[byScopes]}
-	if len(changed) != 1 || changed[0] == byClaims || scopesSayAll {
+	alone := traits // the only trait that changes, if there is one
+	if len(changed) == 1 {
+		alone = changed[0]
+	}
+	scopesSayAll := alone == byScopes && *now.needs == [traits]string{byScopes: now.needs[byScopes]}
+	if alone == traits || alone == byClaims || scopesSayAll || now.anyCredential {
 		for _, t := range changed {
 			if now.needs[t] == "" && *now.needs != ([traits]string{}) && needNames[t] != "" { // words that go are easy to miss
 				l.now += ", ANY " + needNames[t]
@@ -223,7 +247,7 @@ func contrast(old, now *fact) line {
 		}
 		return l
 	}
-	if t := changed[0]; t == byIssuerClaims {
+	if t := alone; t == byIssuerClaims {
 		l.was, l.now = cmp.Or(old.needs[t], old.value), cmp.Or(now.needs[t], now.value)
 	} else {
 		l.detail, l.was, l.now = needNames[t], cmp.Or(old.needs[t], "any"), cmp.Or(now.needs[t], "any")
@@ -236,7 +260,7 @@ func (s *sampled) tokenAdvice() string {
 	refused := func(p pair) bool {
 		return p.caller.kind == otherService && !p.after.admitted() && p.after.refusal.Status == http.StatusUnauthorized
 	}
-	if !slices.ContainsFunc(s.pairs, refused) || s.area.fellToOther() {
+	if !slices.ContainsFunc(s.pairs, refused) || s.area.fell {
 		return ""
 	}
 	return `The application's own Bearer tokens get 401. To pass them on, write credentials = ["x-api-key"].`

@@ -24,6 +24,11 @@ var rankWords = [...]string{
 	rankLetsIn: "LETS IN", rankLetsAnybodyIn: "LETS ANYBODY IN",
 }
 
+// trialWords begin the heading of a shadow policy's lines, whatever their rank.
+const trialWords = "trial, not enforced"
+
+var ownerWords = [...]string{ownerOfKey: "the key's owner", ownerIsOrganization: "the organization"}
+
 var sectionNames = [...]string{sectionWho: "who", sectionLimit: "limit", sectionPays: "pays", sectionApp: "app"}
 
 func either[T any](condition bool, yes, no T) T {
@@ -106,10 +111,6 @@ func algorithmText(s *policy.Spending) string {
 
 const noLimit = "none"
 
-func notCounted(s *policy.Spending) string {
-	return either(s.Rule.Algorithm == limiter.Balance, "NOTHING", "not counted")
-}
-
 // limitText returns a text such as "100 requests a minute for each key". A seller may have meant money, so it has the unit.
 func limitText(s *policy.Spending) string {
 	countsRequests := !s.ReadsResponse && s.Cost == 1
@@ -151,19 +152,27 @@ func limitAdvice(s *policy.Spending) string {
 	case s.Basic && s.By[0] == policy.ByKey && s.Rule.IsQuota(true):
 		return "A customer with two keys gets twice as much. A policy by owner would count them together."
 	case slices.Equal(s.By, []policy.Dimension{policy.ByOrganization}):
-		return "A seller is one organization, so all its customers SHARE one counter. To give each their own, count by owner."
+		return "An organization has one counter, so all its customers SHARE it. To give each their own, count by owner."
 	}
 	return ""
 }
 
 // visitorLimitText returns the limit of the visitors among admitted callers, as it follows "anybody". Exempt networks have none.
 func visitorLimitText(pairs []*pair) string {
+	limit, exempt := "", []string(nil)
 	for _, p := range pairs {
-		if limits := p.after.limits; p.caller.kind == visitor && len(limits) > 0 && limits[0].Basic {
-			return ", with " + limitText(&limits[0])
+		switch limits := p.after.limits; {
+		case p.caller.kind != visitor:
+		case len(limits) > 0 && limits[0].Basic:
+			limit = limitText(&limits[0])
+		default:
+			exempt = addNew(exempt, p.caller.traits[byNetwork])
 		}
 	}
-	return ", without a basic limit"
+	if limit == "" {
+		return ", without a basic limit"
+	}
+	return ", with " + limit + prefixed(", for visitors from outside ", strings.Join(exempt, ", "))
 }
 
 // sparedText says that a new policy does not count a caller. For visitors, its author may have meant their own limit.
@@ -203,6 +212,7 @@ func responsesText(some, all []response) string {
 var usageWords = [...]string{
 	statesCached: " with 1,000 new and 10,000 cached tokens", statesIfAsked: " whose client asks for no usage (see include_usage)",
 	streamWithout: "responses of 10 events without usage", statesFields: " with 1,000 in each", statesNothing: "responses that state no cost",
+	statesError: "failed requests without usage",
 }
 
 // methodsText returns "" for all methods.
@@ -221,12 +231,10 @@ func (v *version) placeOf(r *route.CompiledRoute) string {
 }
 
 func upstreamText(r *route.CompiledRoute) string {
-	switch urls := list(upstreamsOf(r), "or"); {
-	case urls == "":
+	if r.Upstreams == nil {
 		return "no upstream: a proxy asks"
-	case r.Settings.StripPrefix:
-		return urls + " without the route's prefix"
-	default:
-		return urls
 	}
+	return list(upstreamsOf(r), "or") + either(r.Settings.StripPrefix, " without the route's prefix", "")
 }
+
+func tokenText(in *cell) string { return either(in.token, "passed on", "removed (see forward_token)") }

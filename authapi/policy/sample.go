@@ -102,12 +102,15 @@ func Quote(a *Admission, stored string, e *Ending) (cost requestlog.Cost) {
 	return cost
 }
 
-// Sells reports whether an enforced policy is a balance, or a quota for each customer.
-func Sells(set *Set) bool {
-	for _, p := range set.policies.configured {
-		if p.sells() && !p.Shadow && p.by[0] != ByCheck && p.by[0] != ByDescriptor {
-			return true
-		}
-	}
-	return false
+// HasPrice reports whether a policy, which may be nil, is about money. Any other policy is only a limit.
+func HasPrice(p *Policy) bool {
+	return p != nil && (p.Rule.Algorithm == limiter.Balance || p.Cost.IsSet() || p.Prices != nil)
+}
+
+// ForChecks reports whether a policy counts the checks that services ask for, and no requests.
+func ForChecks(p *Policy) bool { return p.countsBy(ByCheck, ByDescriptor) }
+
+// Sells reports whether an enforced policy for requests is a balance, or a customer's quota that has a price or belongs to a plan.
+func Sells(p Policy) bool {
+	return IsSold(&p) && !p.Shadow && !ForChecks(&p) && (HasPrice(&p) || len(p.Plans)+len(p.PlanLimits) > 0)
 }

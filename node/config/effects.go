@@ -48,10 +48,7 @@ func Effects(ctx context.Context, before, after *Config) ([]effects.Effect, erro
 		return []effects.Effect{}, err
 	}
 	rows, err := effects.Compare(ctx, last, next)
-	if fields := unseenFields(before, after, rows); fields != nil {
-		rows = withUnseen(rows, fields)
-	}
-	return rows, err
+	return withUnseen(before, after, rows), err
 }
 
 // WithoutSecrets is [Config.WithSettings] on a machine that lacks the node's secrets and certificates. own may be the result of

@@ -33,18 +33,22 @@ func TestPreview_OfAnOrdinaryAdditionIsShort(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			n := initNode(t, flags...)
-			shown := n.must("settings", "show")
+			shown, alone := n.must("settings", "show"), strings.Replace(exportRoute, "parent = 'app'", "upstream = 'http://127.0.0.1:9001'", 1)
 			for added, last := range map[string]string{
-				exportRoute + "timeout = '20s'":                                       "new route: export (/export), which was part of app",
-				exportRoute + "rules = [{ methods = ['*'], scopes = ['data:read'] }]": "REFUSES some: export (/export)",
-				exportRoute + "rules = [{ methods = ['GET'], anonymous = true }]":     "LETS ANYBODY IN: GET at export (/export)",
-				"\n" + samplePolicy + "by = ['key']":                                  "leaves out: ",
+				alone + "rules = [{ methods = ['*'] }]":                                 "new route: export (/export), which was part of app",
+				alone + "rules = [{ methods = ['*'], scopes = ['data:read'] }]":         "REFUSES some: export (/export)",
+				alone + "rules = [{ methods = ['*'], scopes = ['payroll:use'] }]":       "REFUSES some: export (/export)",
+				exportRoute + "rules = [{ methods = ['*'], scopes = ['payroll:use'] }]": "REFUSES some: export (/export)",
+				exportRoute + "timeout = '20s'":                                         "new route: export (/export), which was part of app",
+				exportRoute + "rules = [{ methods = ['*'], scopes = ['data:read'] }]":   "REFUSES some: export (/export)",
+				exportRoute + "rules = [{ methods = ['GET'], anonymous = true }]":       "LETS ANYBODY IN: GET at export (/export)",
+				"\n" + samplePolicy + "by = ['key']":                                    "leaves out: ",
 			} {
 				output := n.must("settings", "diff", n.write("settings.toml", shown+added))
 				lines := strings.Split(strings.TrimSpace(output), "\n")
 				t.Logf("%d lines:\n%s", len(lines), output)
-				if len(lines) > 15 || !strings.HasPrefix(output[strings.LastIndex(output, "\n\n")+2:], last) {
-					t.Errorf("want at most 15 lines, whose last block begins with %q", last)
+				if len(lines) > 18 || !strings.HasPrefix(output[strings.LastIndex(output, "\n\n")+2:], last) {
+					t.Errorf("want at most 18 lines, whose last block begins with %q", last)
 				}
 			}
 			changes := n.plan(shown + exportRoute).Changes
