@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 
 	"sluice/authapi/policy/route"
 	"sluice/raftfsm/state"
@@ -61,32 +62,44 @@ func (set *Set) Coverage(r *route.CompiledRoute) map[Caller]Payment {
 }
 
 // UncountedWarning returns a warning if a change of plan lets a kind of caller pass routes without the quota or balance that has
-// counted it there. Otherwise it returns "".
+// counted it there. A quota does not make up for a balance. Otherwise it returns "".
 func UncountedWarning(set *Set, kind string, before, after Account) string {
 	was, now := set.termsOf(before).plan, set.termsOf(after).plan
 	if was == now {
 		return ""
 	}
-	var names []string
+	spendsBalance := func(need *route.Requirement, plan string) bool {
+		payer := set.payerOf(kind, plan)
+		return slices.ContainsFunc(payer.sold(need), (*Limit).IsBalance)
+	}
+	var uncounted, unpaid, warnings []string
 	for _, r := range set.Routes() {
-		loses := func(method string) bool {
+		for _, method := range usualMethods {
 			need := r.Requirement([]byte(method))
-			return set.payment(&need, kind, was) == Counted && set.payment(&need, kind, now) == Uncounted
-		}
-		if slices.ContainsFunc(usualMethods, loses) {
-			names = append(names, r.Name)
+			switch payment := set.payment(&need, kind, now); {
+			case set.payment(&need, kind, was) != Counted:
+			case payment == Uncounted:
+				uncounted = append(uncounted, r.Name)
+			case payment == Counted && spendsBalance(&need, was) && !spendsBalance(&need, now):
+				unpaid = append(unpaid, r.Name)
+			}
 		}
 	}
-	if len(names) == 0 {
-		return ""
-	}
-	slices.Sort(names)
 	cause := "without a plan"
 	if now != "" {
 		cause = "with the plan " + now
 	}
-	return fmt.Sprintf("requests are now served uncounted at %s, because no quota or balance counts them %s: "+
-		"if they should pay, add one for them, or keep them out with plans in the rules", NameRoutes(names, 3), cause)
+	add := func(routes []string, format string) {
+		if routes != nil {
+			warnings = append(warnings, fmt.Sprintf(format, NameRoutes(slices.Compact(slices.Sorted(slices.Values(routes))), 3), cause))
+		}
+	}
+	add(uncounted, "requests are now served uncounted at %s, because no quota or balance counts them %s")
+	add(unpaid, "requests now spend no credits at %s, because no balance counts them %s")
+	if warnings == nil {
+		return ""
+	}
+	return strings.Join(warnings, "; ") + ": if they should pay, add one for them, or keep them out with plans in the rules"
 }
 
 // UnpaidBesideStatedCosts returns the routes at which a caller can POST for free to an upstream, although a quota or a balance charges

@@ -238,6 +238,15 @@ func TestWarnings_Owner(t *testing.T) {
 	n.warns("owner set acme --plan pro", spendsLive)
 }
 
+func TestWarnings_AQuotaHidesNoLostBalance(t *testing.T) {
+	t.Parallel()
+	n := startWarnedNode(t)
+	n.apply("", ownersQuota+strings.Replace(ownersCredit, "sold", "credits", 1)+"plans = ['pro']\n")
+	n.run("key create web --owner acme")
+	n.run("owner set acme --plan pro")
+	n.warns("owner set acme --clear plan", "acme: requests now spend no credits at the route app, because no balance counts them without a plan")
+}
+
 func TestWarnings_APlanThatNoQuotaCounts(t *testing.T) {
 	t.Parallel()
 	const uncounted = "now served uncounted at the route app"
