@@ -6,6 +6,7 @@ import { patience, startBalancer, startCluster, until } from './cluster.js';
 import { walkSecondFactor } from './factor.js';
 import { walkFirstKey } from './firstkey.js';
 import { startInbox, walkMail } from './mail.js';
+import { walkLongPreview } from './preview.js';
 import { supportSteps } from './support.js';
 import { makeSite } from './site.js';
 import { walkFailingUpstream } from './upstream.js';
@@ -347,6 +348,7 @@ const steps = {
     await operator.change('Roll back: version 0');
     await inForce('1000');
     await operator.row('Versions', 'restores 0', 'in force').waitFor();
+    await walkLongPreview(operator);
   },
 
   'the overview names a failing upstream, and counts the refusals': () => walkFailingUpstream(cluster, operator),

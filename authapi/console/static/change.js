@@ -43,6 +43,7 @@ const dialog = component((/** @type {{what: Change<unknown>}} */ { what }) => {
   }
   useLayoutEffect(() => {
     element.current?.showModal();
+    if (!element.current?.querySelector('input, select, textarea')) element.current?.scrollTo(0, 0); // the focus may have gone to a button at the end
     read();
     return () => (made = false);
   }, []);

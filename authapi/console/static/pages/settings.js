@@ -12,11 +12,14 @@ import { mayOperate } from '../viewer.js';
 const draft = shared(/** @type {{text: string, from: number} | null} */ (null));
 addEventListener('beforeunload', (event) => draft.get() && event.preventDefault());
 
+/** A setting's name, which breaks only after a dot unless a part fills its line. @param {string} key */
+const dotted = (key) => html`<code class="dotted">${key.split(/(?<=\.)/).map((part) => html`<span>${part}</span>`)}</code>`;
+
 /** A line of a card. @param {EffectLine} line @param {boolean} first of its section */
 const lineOf = ({ section, subject, was, now, remark }, first) => now && html`
   <div class="section">${first && section}</div>
   <div>
-    ${was ? [subject, html`<div class="values"><span>was</span><span>${was}</span><span>now</span><span>${now}</span></div>`] : [subject && `${subject}: `, now]}
+    ${was ? [subject, html`<div class="values"><span>Before</span><span>${was}</span><span>After</span><span>${now}</span></div>`] : [subject && `${subject}: `, now]}
     ${remark && html`<p>${remark}</p>`}
   </div>`;
 
@@ -51,9 +54,9 @@ function difference(plan) {
   for (const text of standing) notes.splice(notes.indexOf(text), 1); // a second note with this text is new
   return [
     changes.length ? table('Changes', changes.filter((c) => !c.default), [
-      ['Setting', 5, (c) => code(c.key)],
-      ['Now', 3, (c) => c.from !== null && html`<del class="bad">${code(c.from)}</del>`],
-      ['Afterwards', 3, (c) => c.to !== null && html`<ins class="good">${code(c.to)}</ins>`],
+      ['Setting', 5, (c) => dotted(c.key)],
+      ['Before', 3, (c) => c.from !== null && html`<del class="bad">${code(c.from)}</del>`],
+      ['After', 3, (c) => c.to !== null && html`<ins class="good">${code(c.to)}</ins>`],
     ]) : note('The settings are valid. No value changes.', 'good'),
     standing.length > 0 && html`<details><summary>Earlier warnings that still hold: ${standing.length}</summary>
       <div class="stack">${standing.map((text) => note(prose(sentence(text))))}</div></details>`,
