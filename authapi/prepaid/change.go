@@ -74,8 +74,9 @@ func (s *Service) propose(ctx context.Context, p quota.Proposer, actor state.Act
 		return "", err
 	}
 	p.DateBalance(&c, b)
+	mayBeNotEmpty := c.Delete && s.State.Level() < quota.NoticesLevel // Delete has its own retries
 	result, err := s.Cluster.Propose(ctx, state.ChangeBalance{Actor: actor, Change: quota.Encode(c), Audit: audit})
-	if result.Outcome == string(quota.Short) && !c.Delete { // Delete has its own retries
+	if result.Outcome == string(quota.Short) && !mayBeNotEmpty {
 		return "", errOutdated
 	}
 	return quota.Outcome(result.Outcome), problemOf(err)

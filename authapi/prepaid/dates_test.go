@@ -39,3 +39,15 @@ func TestDates_ACommandWaitsForTheRefill(t *testing.T) {
 	s.call("PATCH", balance, object{"refill": nil}, 200)
 	s.wantFigures(balance, object{"remaining": 6000.0, "refill": nil})
 }
+
+// The refill pays a debt, so the balance is empty in every period.
+func TestDates_ADeletionWaitsToo(t *testing.T) {
+	t.Parallel()
+	s := openShop(t, authapi.ByOwner)
+	daily := object{"amount": 1000, "window": "day"}
+	balance := "/balances/" + idOf(s.call("POST", "/balances", object{"policy": "credits", "owner": "acme", "refill": daily}, 201))
+	s.call("DELETE", balance, nil, 409)
+	s.call("POST", balance+"/grants", object{"amount": -9000, "reference": "chargeback"}, 201)
+	s.Cluster.BeforeNext(state.TypeChangeBalance, func() { s.Clock.Advance(48 * time.Hour) })
+	s.call("DELETE", balance, nil, 204)
+}

@@ -18,6 +18,8 @@ const (
 	// and return what they have, so another attempt may succeed. From DatesLevel on, it can also mean that the command's dates do not
 	// fit the log's time. The command has moved that time, so its proposer can compute them again.
 	Short Outcome = "short"
+	// NotEmpty takes the place of Short for a balance that is not empty, from NoticesLevel on.
+	NotEmpty Outcome = "not_empty"
 )
 
 // These outcomes are refusals. The caller must discard what the command has written.
@@ -36,7 +38,7 @@ const (
 )
 
 // Refused reports whether o is a refusal.
-func (o Outcome) Refused() bool { return o != Done && o != Repeated && o != Short }
+func (o Outcome) Refused() bool { return o != Done && o != Repeated && o != Short && o != NotEmpty }
 
 // BalanceChange is a command for one balance. At most one of Create, Grant, Revoke, Clear and Delete may be set. Any command also
 // ends the grants that are due and brings the refill.
@@ -138,7 +140,10 @@ func (s *Rules) ChangeBalance(c *BalanceChange, room int64) Outcome {
 	case c.Delete:
 		// The nodes may have spent the rest without reporting it yet. After a recall, the next attempt knows.
 		r.Short = number
-		outcome = Short
+		outcome = NotEmpty
+		if s.level < NoticesLevel {
+			outcome = Short
+		}
 	}
 
 	// The settings change only if all that came before is Done.

@@ -118,6 +118,7 @@ func (s *Rules) bookingItem(h *Holder, at int64, it *Item) (done bool) {
 		s.countInEnded(r, &t, part, fits+owed)
 	}
 	t.pay(it.Limit)
+	s.notify(r, &t, it)
 	s.saveQuota(r, &t, it)
 	return true
 }

@@ -244,17 +244,18 @@ func (s *Rules) endHold(h *Hold, end Outcome, cost int64, dates []Item) {
 	for _, p := range h.Parts {
 		id := p.Item.Quota
 		partCost := SettledCost(cost, p.Least)
-		present := itemFor(dates, id)
 		if !Windowless(id) {
 			// The opening's dates move a record by one period at most. Future ones would end a period early.
-			if present.Quota == id && present.Dates.Begin <= s.book.Time && s.off.Keeps(SettlementHasDates) {
-				p.Item.Dates = present.Dates
-				p.Item.Cycle = present.Cycle
+			for _, it := range dates {
+				if it.Quota == id && it.Dates.Begin <= s.book.Time && s.off.Keeps(SettlementHasDates) {
+					p.Item.Dates = it.Dates
+					p.Item.Cycle = it.Cycle
+				}
 			}
 			s.settleQuota(h.At, p.Item, partCost)
 			continue
 		}
-		r := s.openWindowless(id, present.Refill)
+		r := s.openWindowless(id, itemFor(dates, id).Refill)
 		if r == nil { // the balance was deleted
 			continue
 		}
@@ -295,6 +296,7 @@ func (s *Rules) settleQuota(at int64, it Item, cost int64) {
 	}
 	t.pay(it.Limit)
 	s.countInPeriod(it.Quota, r, t.Part, Period{Served: cost})
+	s.notify(r, &t, &it)
 	s.saveQuota(r, &t, &it)
 	s.written += maxWritten / MaxItems // so a Sweep changes no more quotas, with their notices, than a Sync has
 }

@@ -178,3 +178,73 @@ func TestSettlement_ComesAfterAnOlderDebt(t *testing.T) {
 		d.check(d.record(d.quota).Owed == 0, "got a debt of %d, want none", d.record(d.quota).Owed)
 	})
 }
+
+// billing.md describes this difference.
+func TestIdlePeriods_PayAQuotasDebtAtThePresentLimit(t *testing.T) {
+	for busy, want := range map[bool]int64{true: 0, false: 1000} {
+		withDebtor(t, quota.NewestLevel, "2027-01-15 12:00", calendar.Month, func(d debtor) {
+			d.limit = 3000
+			d.request(0, 5000, d.quota)()
+			d.rest(true)
+			d.at("2027-02-15 12:00")
+			if busy {
+				d.request(0, 0, d.quota)()
+				d.rest(true)
+			}
+			d.at("2027-03-15 12:00")
+			d.limit = 1000
+			window := d.record(d.quota).Tally(d.quota, d.book(), 0)
+			window.Roll(d.parts().At(d.now), d.limit)
+			d.check(window.Used() == want, "with a request in February: %t; March begins with %d used, want %d", busy, window.Used(), want)
+		})
+	}
+}
+
+func TestNotices_ComeWithASettlementAfterMidnight(t *testing.T) {
+	for level, want := range map[uint64]int{quota.NoticesLevel - 1: 0, quota.NoticesLevel: 2} {
+		withDebtor(t, level, "2027-01-31 23:59", calendar.Month, func(d debtor) {
+			id := quota.NewHoldID("seller", [16]byte{})
+			d.openHold(0, id, []quota.ID{d.quota}, 10, day, 0)
+			d.at("2027-02-01 00:01")
+			d.changeHold(1, quota.HoldChange{ID: id, Cost: 1000})
+			d.check(len(d.notices) == want, "level %d: got the notices %v, want %d", level, d.notices, want)
+		})
+	}
+}
+
+func TestNotices_NameNoPreviousLimitAfterARestart(t *testing.T) {
+	for level, want := range map[uint64]int{quota.NoticesLevel - 1: 3, quota.NoticesLevel: 2} {
+		withDebtor(t, level, "2027-01-15 12:00", calendar.Month, func(d debtor) {
+			d.limit, d.plan = 3000, "big"
+			d.request(0, 4600, d.quota)()
+			d.rest(true)
+			d.limit, d.plan, d.notices = 1000, "small", nil
+			d.at("2027-02-15 12:00")
+			d.check(d.admit(0, d.quota, 10) == nil, "the debtor is admitted")
+			d.rest(false)
+			d.restart(0)
+			d.check(len(d.notices) == want, "level %d: got the notices %v, want %d", level, d.notices, want)
+			january := d.statements()[0]
+			d.check(january.Limit == 3000 && january.Plan == "big", "got %+v, want the terms of the admitted request", january)
+		})
+	}
+}
+
+func TestDelete_TellsOldDatesFromCredits(t *testing.T) {
+	withDebtor(t, quota.NewestLevel, "2027-05-01 12:00", calendar.Day, func(d debtor) {
+		attempt := func(want quota.Outcome) {
+			change := quota.BalanceChange{Delete: true}
+			d.proposer(0, false).DateBalance(&change, d.balance())
+			got := d.commit(func(rules *quota.Rules) quota.Outcome { return rules.ChangeBalance(&change, simRoom) })
+			d.check(got == want, "got the outcome %q, want %q", got, want)
+		}
+		d.grant(0, "payment", 10_001)
+		attempt(quota.NotEmpty)
+		d.changeBalance(0, quota.BalanceChange{Clear: true}, nil)
+		d.horizon = d.book().Time
+		d.at("2027-05-01 14:00")
+		attempt(quota.Short)
+		d.horizon = 0
+		attempt(quota.Done)
+	})
+}

@@ -51,6 +51,7 @@ func (s *Rules) Import(c *Import) error {
 		t.Book(r.Imported.Part, more)
 		s.countInPeriod(it.Quota, r, r.Imported.Part, Period{Served: more})
 		r.Imported.Units = it.Spent
+		s.notify(r, &t, it)
 		s.saveQuota(r, &t, it)
 	}
 	return nil

@@ -7,6 +7,10 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
+// NoticesLevel is the level from which notices follow a customer's requests and settlements alone, and not the nodes' other items.
+// It also brings NotEmpty.
+const NoticesLevel = 15
+
 // Notice says that a quota has reached a percentage of its limit. The record remembers that in the same command, so no retry, restart
 // or new leader can repeat or lose a notice.
 type Notice struct {
@@ -52,6 +56,13 @@ const maxNotices = 256
 // Notices returns the notices that the command has caused, in their order.
 func (s *Rules) Notices() []Notice { return s.notices }
 
+// reportsRequests reports whether an item for the allowance a tells of a request, or is the one that the record has asked for.
+// Other items know nothing about the present limit. After a change of plan, they would cause a notice for the previous one.
+func (r *Record) reportsRequests(a *Allowance, it *Item) bool {
+	spends := a.ID == it.Allowance && it.Spent > a.Spent
+	return spends || it.Running != a.Running || it.Label != nil || it.Refused > 0 || r.NoticesDue
+}
+
 // notify adds the notices that are due after an item. t is the record's window.
 func (s *Rules) notify(r *Record, t *Tally, it *Item) {
 	r.NoticesDue = false
@@ -64,12 +75,13 @@ func (s *Rules) notify(r *Record, t *Tally, it *Item) {
 	}
 	id, limit := it.Quota, label.Limit
 	dates := r.datesFor(it)
-	switch {
-	case !HasPeriods(id):
+	if !HasPeriods(id) {
 		g := GridOf(id)
 		dates = Dates{Part: t.Part, Begin: g.Begin(g.First(t.Part)), End: g.End(t.Part)}
-	case dates.Part != t.Part || dates.End == rule.Forever:
-		// A notice names its period, so it waits for an item with those dates. After a refusal, the record asks for that item.
+	}
+	// A notice names its period, so it waits for an item with those dates, and the record asks for that item.
+	lacksDates := dates.Part != t.Part || dates.End == rule.Forever
+	if lacksDates && s.level < NoticesLevel {
 		r.NoticesDue = it.Refused > 0
 		return
 	}
@@ -89,7 +101,7 @@ func (s *Rules) notify(r *Record, t *Tally, it *Item) {
 		if reached < threshold || r.notified(t, percent, limit) {
 			continue
 		}
-		if len(s.notices) >= maxNotices {
+		if lacksDates || len(s.notices) >= maxNotices {
 			r.NoticesDue = true
 			continue
 		}

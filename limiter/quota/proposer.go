@@ -8,7 +8,8 @@ import (
 // Proposers give their commands dates with this file. It reads the table of time zones, so the state machine must not use it.
 
 // settlementMargin is how far before the proposer's clock a settlement dates its quotas, in milliseconds. The log ignores dates
-// in its future, and can take one step from older ones. So the two clocks need not agree about the end of a period.
+// in its future, and can take one step from older ones. So the two clocks need not agree about the end of a period. From NoticesLevel
+// on, the dates of a period that begins within this margin follow, because a notice needs them.
 const settlementMargin = 3600 * 1000
 
 // Proposer computes the dates for one attempt of a command. If the outcome is Short, the caller tries again with a new Proposer.
@@ -79,7 +80,7 @@ func (p Proposer) DateSweep(c *Sweep) error {
 	}
 	for _, id := range c.Holds {
 		h, err := lookUp[Hold](p, HoldKey(id))
-		if err == nil && h.ExpiryCost > 0 && len(c.Dates)+len(h.Parts) <= MaxItems {
+		if err == nil && h.ExpiryCost > 0 && len(c.Dates)+2*len(h.Parts) <= MaxItems {
 			c.Dates, err = p.appendDates(c.Dates, h)
 		}
 		if err != nil {
@@ -108,9 +109,13 @@ func (p Proposer) appendDates(items []Item, h *Hold) ([]Item, error) {
 		if !HasPeriods(id) {
 			continue
 		}
-		dates := PartsOf(id, r.Cycle).Dates(p.now - settlementMargin)
+		parts := PartsOf(id, r.Cycle)
+		dates := parts.Dates(p.now - settlementMargin)
 		if dates.Part > opening.Dates.Part || r.Cycle.Version > opening.Cycle.Version {
 			items = append(items, Item{Quota: id, Dates: dates, Cycle: r.Cycle})
+		}
+		if p.level >= NoticesLevel && dates.End <= p.now+settlementMargin {
+			items = append(items, Item{Quota: id, Dates: parts.Dates(dates.End), Cycle: r.Cycle})
 		}
 	}
 	return items, nil

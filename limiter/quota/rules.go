@@ -164,7 +164,7 @@ const TermsLevel = 6
 const AdvancesLevel = 7
 
 // NewestLevel is the highest level that a cluster of this version can have. The simulators run at it.
-const NewestLevel = 15
+const NewestLevel = NoticesLevel
 
 // SetLevel gives the rules the cluster's level at this entry of the log. Without it, they are those of the first release with quotas.
 func (s *Rules) SetLevel(level uint64) { s.level = level }
@@ -305,9 +305,8 @@ func (s *Rules) openQuota(at int64, it *Item) (*Record, Tally) {
 	return r, t
 }
 
-// saveQuota adds the notices that are due, and stores the record and the window that openQuota has returned.
+// saveQuota stores the record and the window that openQuota has returned.
 func (s *Rules) saveQuota(r *Record, t *Tally, it *Item) {
-	s.notify(r, t, it)
 	r.store(t)
 	s.store.Put(RecordKey(it.Quota), Encode(r))
 }
@@ -329,6 +328,7 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 		a = r.AllowanceOf(holder)
 	}
 	owedBefore := t.Owed
+	notifies := s.level < NoticesLevel || r.reportsRequests(a, it)
 
 	if a.ID != 0 && a.ID == it.Allowance {
 		s.countTotals(r, &t, a, it)
@@ -371,6 +371,9 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 	s.book.countAllowance(holder, outBefore, r.outOf(holder))
 	if mayOffer {
 		s.offer(r, &t, at, it, freeAfterDraw)
+	}
+	if notifies {
+		s.notify(r, &t, it)
 	}
 	s.saveQuota(r, &t, it)
 	s.spare = r

@@ -18,7 +18,7 @@ const (
 	quietAttempts = 30
 )
 
-var quietPolicy = &rule.QuotaPolicy{Name: "included"}
+var quietPolicy = &rule.QuotaPolicy{Name: "included", NotifyAt: []int64{50, 100}}
 
 // quietCluster is a leader's log and two nodes, which lose no message. Their wall clocks stand still during a call. Every command
 // gets its dates from the code that a node uses.
@@ -34,7 +34,15 @@ type quietCluster struct {
 
 	quota   quota.ID
 	billing calendar.Billing
+	limit   int64
+	plan    string
+	notices []quietNotice
+	// admitted is true if the latest request has passed the last of its records.
+	admitted bool
 }
+
+// quietNotice is a notice, and the part that it is about.
+type quietNotice struct{ part, percent, limit int64 }
 
 type quietNode struct {
 	*allowance.Node // nil while the node is down
@@ -45,7 +53,7 @@ type quietNode struct {
 
 // newQuietCluster starts a cluster. skews are the errors of the leader's clock, and then of each node's.
 func newQuietCluster(w *world, name string, level uint64, now int64, window calendar.Window, skews []int64) *quietCluster {
-	c := &quietCluster{world: w, name: name, level: level, now: now, leaderSkew: skews[0], state: map[string][]byte{}}
+	c := &quietCluster{world: w, name: name, level: level, now: now, leaderSkew: skews[0], state: map[string][]byte{}, limit: quietLimit}
 	c.quota = rule.NewQuotaID("seller", quietPolicy.Name, rule.Rule{Algorithm: rule.FixedWindow, Window: int64(window)}, nil)
 	for i, skew := range skews[1:] {
 		c.nodes = append(c.nodes, &quietNode{file: w.newFile(), skew: skew})
@@ -93,8 +101,8 @@ func (c *quietCluster) statements() []quota.Statement {
 }
 
 func (c *quietCluster) charge(id quota.ID, units int64) rule.Charge {
-	terms := rule.Terms{Policy: quietPolicy, Subject: rule.Subject{Organization: "seller", Owner: "customer"}, Billing: c.billing}
-	return rule.Charge{Quota: id, Rule: id.Rule(pick[int64](id == credits, 0, quietLimit)), Cost: units, Terms: terms, Estimate: true}
+	terms := rule.Terms{Policy: quietPolicy, Subject: rule.Subject{Organization: "seller", Owner: "customer"}, Billing: c.billing, Plan: c.plan}
+	return rule.Charge{Quota: id, Rule: id.Rule(pick[int64](id == credits, 0, c.limit)), Cost: units, Terms: terms, Estimate: true}
 }
 
 func (c *quietCluster) parts() quota.Parts {
@@ -157,6 +165,13 @@ func (c *quietCluster) commit(apply func(*quota.Rules) quota.Outcome) quota.Outc
 			delete(c.state, key)
 		}
 	}
+	for _, n := range rules.Notices() {
+		notice := quietNotice{c.record(c.quota).Part, n.Percent, n.Limit}
+		c.trace("    notice %+v, from %s", notice, timeText(n.From))
+		c.check(n.From <= c.book().Time && c.book().Time < n.Until, "a notice names another period: %+v", n)
+		c.check(!slices.Contains(c.notices, notice), "a notice is repeated: %+v", n)
+		c.notices = append(c.notices, notice)
+	}
 	for i, n := range c.nodes {
 		if n.Node != nil {
 			succeed(n.Applied(c.clock(i), changes))
@@ -208,6 +223,15 @@ func (c *quietCluster) rest(long bool) {
 		c.mono += int64(pick(long, time.Hour, 2*time.Second))
 		c.pump()
 	}
+}
+
+// restart stops a node cleanly, and starts it again.
+func (c *quietCluster) restart(n int) {
+	c.trace("n%d restarts", n)
+	c.nodes[n].Drain()
+	c.pump()
+	c.start(n)
+	c.rest(false)
 }
 
 func (c *quietCluster) proposer(n int, again bool) quota.Proposer {
@@ -328,6 +352,7 @@ func (c *quietCluster) request(n int, cost int64, ids ...quota.ID) (finish func(
 	for _, id := range ids {
 		charges = append(charges, c.admit(n, id, 10))
 	}
+	c.admitted = charges[len(charges)-1] != nil
 	return func() {
 		c.trace("n%d settles at %d", n, cost)
 		for _, charge := range charges {

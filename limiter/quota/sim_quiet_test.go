@@ -41,8 +41,10 @@ func compareQuiet(w *world, level uint64) {
 	seed := w.Uint64()
 	idle, busy := newCustomer(w, seed, level, false), newCustomer(w, seed, level, true)
 	for range 30 {
-		idle.act()
-		busy.act()
+		// Debts across a changed limit do differ: see TestIdlePeriods_PayAQuotasDebtAtThePresentLimit.
+		mayChangeLimit := !idle.mayOwe() && !busy.mayOwe()
+		idle.act(mayChangeLimit)
+		busy.act(mayChangeLimit)
 		w.check(idle.now == busy.now, "the histories are at the times %d and %d", idle.now, busy.now)
 		got, want := idle.books(), busy.books()
 		w.check(reflect.DeepEqual(got, want), "a bill depends on the traffic:\nidle: %+v\nbusy: %+v", got, want)
@@ -58,8 +60,10 @@ func TestSimulator_QuietClusterNeedsEachRule(t *testing.T) {
 			t.Errorf("no history needs the rule that %s", name)
 		}
 	}
-	if seed, _ := search(50, func(w *world) { compareQuiet(w, quota.DatesLevel-1) }, 0); seed == 0 {
-		t.Error("no history differs under the rules of the previous level")
+	for _, level := range []uint64{quota.DatesLevel - 1, quota.NoticesLevel - 1} {
+		if seed, _ := search(200, func(w *world) { compareQuiet(w, level) }, 0); seed == 0 {
+			t.Errorf("no history differs under the rules of level %d", level)
+		}
 	}
 }
 
@@ -75,6 +79,10 @@ type customer struct {
 	expiries []int64 // of the grants
 	nextFree int64   // when the next free request is due
 
+	planLimit int64 // the limit without an override
+	// charged is the part of the quota in which the customer's latest cost has counted, or 0 after a change of the limit.
+	charged int64
+
 	closedUntil int64
 	closed      map[string]int64
 }
@@ -84,7 +92,7 @@ func choose[T any](c *customer, list ...T) T { return list[c.random.IntN(len(lis
 func (c *customer) one(n int) bool { return c.random.IntN(n) == 0 }
 
 func newCustomer(w *world, seed, level uint64, busy bool) *customer {
-	c := &customer{random: rand.New(rand.NewPCG(seed, 2)), busy: busy}
+	c := &customer{random: rand.New(rand.NewPCG(seed, 2)), busy: busy, planLimit: quietLimit}
 	c.period = choose(c, "day", "day", "day", "day", "week", "month", "year")
 	start := must(time.Parse(time.DateOnly, choose(c, quietStarts...))).UnixMilli()
 	skews := make([]int64, 3)
@@ -104,12 +112,19 @@ func (c *customer) window(period string) calendar.Window {
 }
 
 // act waits, and then does one thing that the customer, the seller or the operator may do.
-func (c *customer) act() {
+func (c *customer) act(mayChangeLimit bool) {
 	c.wait(c.nextMoment(), true)
+	if mayChangeLimit {
+		c.changeLimit()
+	}
 	switch x := c.random.IntN(100); {
 	case x < 15:
 		c.avoidEnds()
-		c.request(c.random.IntN(2), c.cost(), credits, c.quota)()
+		cost := c.cost()
+		c.request(c.random.IntN(2), cost, credits, c.quota)()
+		if cost > 0 && c.admitted {
+			c.charged = c.parts().At(c.now)
+		}
 	case x < 20:
 		c.streamAcrossEnd()
 	case x < 25:
@@ -123,10 +138,53 @@ func (c *customer) act() {
 		c.changeBillingDay()
 	case x < 41:
 		c.prune()
+	case x < 44:
+		c.avoidEnds()
+		c.rest(false)
+		before := len(c.notices)
+		c.restart(c.random.IntN(2))
+		c.check(len(c.notices) == before, "a restart causes a notice: %+v", c.notices[before:])
 	default:
 		c.command()
 	}
 	c.rest(c.one(2))
+}
+
+// mayOwe reports whether the quota's record has a debt, or a hold that can cause one.
+func (c *customer) mayOwe() bool {
+	r := c.record(c.quota)
+	return r.Owed > 0 || len(r.Holds) > 0
+}
+
+// changeLimit sometimes changes the plan, or begins or ends an override. None of these is a command for the quota.
+func (c *customer) changeLimit() {
+	before := c.limit
+	switch other := choose[int64](c, 400, quietLimit, 3000); {
+	case !c.one(3):
+	case c.limit != c.planLimit:
+		c.limit = c.planLimit
+	case c.one(2):
+		c.limit = other
+	default:
+		c.limit, c.planLimit, c.plan = other, other, fmt.Sprint("plan ", other)
+	}
+	if c.limit != before {
+		c.trace("the limit becomes %d", c.limit)
+		c.charged = 0
+		c.avoidEnds()
+		for n := range c.nodes {
+			c.restart(n) // when it returns an allowance later, a node pays a debt at the limit that it has last seen
+		}
+	}
+}
+
+// settle settles a hold, and notes if the quota has counted the cost.
+func (c *customer) settle(n int, id quota.HoldID) {
+	h, cost := must(quota.Decode[quota.Hold](c.state[string(quota.HoldKey(id))])), c.cost()
+	c.changeHold(n, quota.HoldChange{ID: id, Cost: cost})
+	if cost > 0 && slices.ContainsFunc(h.Parts, func(p quota.HoldPart) bool { return p.Item.Quota == c.quota }) {
+		c.charged = c.parts().At(c.logClock())
+	}
 }
 
 // command does one thing that is a command of the log.
@@ -136,7 +194,7 @@ func (c *customer) command() {
 	case x < 25:
 		c.hold(choose[int64](c, 5*minute, 3*hour, day, day))
 	case x < 50 && len(c.holds) > 0:
-		c.changeHold(n, quota.HoldChange{ID: c.holds[len(c.holds)-1], Cost: c.cost()})
+		c.settle(n, c.holds[len(c.holds)-1])
 	case x < 55 && len(c.holds) > 0:
 		c.changeHold(n, quota.HoldChange{ID: choose(c, c.holds...), TTL: day})
 	case x < 70:
@@ -188,7 +246,7 @@ func (c *customer) longHold() {
 		c.changeHold(c.random.IntN(2), quota.HoldChange{ID: id, TTL: day})
 	}
 	c.wait(min(c.nextMoment(), c.now+day-minute), true)
-	c.changeHold(c.random.IntN(2), quota.HoldChange{ID: id, Cost: c.cost()})
+	c.settle(c.random.IntN(2), id)
 }
 
 // streamAcrossEnd sends a request that learns its cost in the next period.
@@ -321,6 +379,9 @@ type books struct {
 	Grants                                           []string
 	QuotaUsed                                        int64    // with the debt
 	Invoices                                         []string // also the running period
+	// Notices are the percentages that the customer has reached and was told of, if a cost has counted in the running period.
+	// A free request is a request too, so the busy customer learns of a debt or a new limit sooner.
+	Notices []int64
 }
 
 // books reads the state without changing it. It also checks that no closed period has changed.
@@ -332,8 +393,14 @@ func (c *customer) books() books {
 		b.Grants = append(b.Grants, fmt.Sprint(g.Reference, ": ", g.Left))
 	}
 	t := c.record(c.quota).Tally(c.quota, c.book(), 0)
-	t.Roll(c.parts().At(now), quietLimit)
+	t.Roll(c.parts().At(now), c.limit)
 	b.QuotaUsed = t.Used()
+	for _, percent := range quietPolicy.NotifyAt {
+		if c.charged == t.Part && 100*b.QuotaUsed >= percent*c.limit {
+			c.check(slices.Contains(c.notices, quietNotice{t.Part, percent, c.limit}), "%d of %d have no notice at %d %%", b.QuotaUsed, c.limit, percent)
+			b.Notices = append(b.Notices, percent)
+		}
+	}
 
 	closed := map[string]int64{}
 	for _, p := range c.statements() {

@@ -171,7 +171,7 @@ type Record struct {
 	Period Period `cbor:"11,keyasint,omitempty"`
 	// Adoption is zero unless there is an Upgrade.
 	Adoption Adoption `cbor:"15,keyasint,omitempty"`
-	// NoticesDue asks the nodes for another item, because the last command had no room for the record's notices.
+	// NoticesDue asks the nodes for another item, because the last command had no room or no dates for the record's notices.
 	NoticesDue bool `cbor:"59,keyasint,omitempty"`
 	// Dropped has the allowances of a calendar quota that a reset has deleted, each until its holder has seen that. After a crash, a
 	// node compares their totals with its file, and so learns what the period lacks.

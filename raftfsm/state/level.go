@@ -150,6 +150,8 @@ const (
 
 	// Level15 is the level of 0.15.0.
 	//   - A restore goes through the log.
+	//   - Only requests, settlements and imports cause a quota's notices. A notice that lacks its period's dates asks for them.
+	//   - Deleting a balance that is not empty has another outcome than outdated dates.
 	Level15 = 15
 )
 

@@ -24,6 +24,7 @@ func TestLevels_OfTheLimiterAgree(t *testing.T) {
 		{"ErasLevel", quota.ErasLevel, Level11},
 		{"TakenFromLevel", quota.TakenFromLevel, Level12},
 		{"DatesLevel", quota.DatesLevel, Level14},
+		{"NoticesLevel", quota.NoticesLevel, Level15},
 		{"NewestLevel, at which the simulators run,", quota.NewestLevel, Level},
 	} {
 		if tt.got != tt.want {
