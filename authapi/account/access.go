@@ -61,7 +61,8 @@ type Cleanup struct {
 // These bound the size of a StandingAccess.
 const (
 	maxStandingKeys    = 200
-	maxStandingMembers = 5000 // more than one organization can have
+	maxOperatorsKeys   = 100_000 // in place of maxStandingKeys; their list fits into what a command reads
+	maxStandingMembers = 5000    // more than one organization can have
 )
 
 // PasswordChange is a new password for a user.
@@ -94,7 +95,8 @@ func (s *Service) ChangePassword(ctx context.Context, p PasswordChange) (Standin
 	if p.Cleanup.APIKeys {
 		unfinished = !s.revokeKeys(ctx, &p)
 	}
-	if p.Cleanup.APIKeys && !unfinished && ctx.Err() == nil {
+	whole := p.Cleanup.APIKeys || p.roles == nil // only a user's own request is bounded
+	if whole && !unfinished && ctx.Err() == nil {
 		maxRead = math.MaxInt // a key that the user rotated may come after any number of others
 	}
 	stays, err := s.standingAccess(&p, maxRead)
@@ -170,6 +172,9 @@ func (s *Service) standingAccess(p *PasswordChange, maxRead int) (StandingAccess
 		return a, err
 	}
 	maxKeys, owned := maxStandingKeys, []string(nil)
+	if roles == nil {
+		maxKeys = maxOperatorsKeys
+	}
 	if p.newPerson {
 		owned, _, err = s.organizationsOf(userID, []string{state.RoleOwner})
 		if err != nil {

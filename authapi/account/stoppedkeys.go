@@ -2,6 +2,7 @@ package account
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -39,14 +40,14 @@ func (s *StoppedKeys) Described(what string) *StoppedKeys {
 	return s
 }
 
-// The next three functions read about MaxKeysScanned keys at most. They never fail, because nothing may keep an account from being
+// The next two functions read about MaxKeysScanned keys at most. They never fail, because nothing may keep an account from being
 // disabled.
 
 // KeysStoppedWith returns the keys that stop if a user is disabled, or nil.
 func (s *Service) KeysStoppedWith(userID string, keepSellerKeys bool, now time.Time) *StoppedKeys {
 	stopped := &StoppedKeys{IDs: []string{}}
 	stops := func(org *state.Organization) bool { return !keepSellerKeys || !org.Seller }
-	stopped.Complete = s.eachKeyOf(userID, now, stops, func(k *state.APIKey, descends bool) {
+	stopped.Complete = s.eachKeyOf(userID, now, organization.MaxKeysScanned, stops, func(k *state.APIKey, descends bool) {
 		if descends && k.State(now.UnixMilli()) == state.KeyEnabled {
 			stopped.Add(k.ID)
 		}
@@ -61,7 +62,7 @@ func (s *Service) KeysStoppedWith(userID string, keepSellerKeys bool, now time.T
 func (s *Service) SellerKeysOf(userID string, now time.Time) *StoppedKeys {
 	found := &StoppedKeys{IDs: []string{}}
 	sells := func(org *state.Organization) bool { return org.Seller }
-	found.Complete = s.eachKeyOf(userID, now, sells, func(k *state.APIKey, descends bool) {
+	found.Complete = s.eachKeyOf(userID, now, organization.MaxKeysScanned, sells, func(k *state.APIKey, descends bool) {
 		keyState := k.State(now.UnixMilli())
 		stoppedByUser := keyState == state.KeyDisabled && k.DisabledBy == state.ByUser
 		if descends && (keyState == state.KeyEnabled || stoppedByUser) {
@@ -80,14 +81,15 @@ type SeenKeys struct {
 
 // KeysSeenBy returns the working keys whose secrets a user got by creating or rotating them, or nil. Unless the user has only left,
 // it adds the keys that were created with a secret from such a rotation, because a thief may have created them.
+// It is for operators, so it reads all keys of the user's organizations.
 func (s *Service) KeysSeenBy(user *state.User, now time.Time) *SeenKeys {
 	seen := &SeenKeys{APIKeys: []StandingKey{}, Detail: "these keys still work, and the user may know their secrets: rotate them"}
 	everywhere := func(*state.Organization) bool { return true }
-	complete := s.eachKeyOf(user.ID, now, everywhere, func(k *state.APIKey, _ bool) {
+	complete := s.eachKeyOf(user.ID, now, math.MaxInt, everywhere, func(k *state.APIKey, _ bool) {
 		ofThief := k.RotatedBy == user.ID && !user.KeepSellerKeys
 		switch {
 		case !ofThief && !organization.MayKnowSecret(k, user.ID, now), k.State(now.UnixMilli()) != state.KeyEnabled:
-		case len(seen.APIKeys) == maxStandingKeys:
+		case len(seen.APIKeys) == maxOperatorsKeys:
 			seen.More = true
 		default:
 			seen.APIKeys = append(seen.APIKeys, StandingKey{k.ID, k.Name, k.Prefix, k.OrganizationID, web.FormatTime(k.CreatedAt)})
@@ -99,14 +101,16 @@ func (s *Service) KeysSeenBy(user *state.User, now time.Time) *SeenKeys {
 	case complete:
 		return nil
 	default:
-		seen.Detail = "there are too many keys to find those whose secrets the user has seen: look for them in the audit log, and rotate them"
+		seen.Detail = "the keys whose secrets the user has seen could not be read: look for them in the audit log, and rotate them"
 	}
 	return seen
 }
 
 // eachKeyOf visits the keys that descend from a user, or that the user has last rotated, in the selected organizations. Each key has been
-// through [organization.KeyStates.Apply]. It reports whether it has read all keys.
-func (s *Service) eachKeyOf(userID string, now time.Time, selected func(*state.Organization) bool, visit func(k *state.APIKey, descends bool)) bool {
+// through [organization.KeyStates.Apply]. It reads about maxRead keys at most, and reports whether those were all.
+func (s *Service) eachKeyOf(userID string, now time.Time, maxRead int, selected func(*state.Organization) bool,
+	visit func(k *state.APIKey, descends bool),
+) bool {
 	current, former, err := s.organizationsOf(userID, nil)
 	if err != nil {
 		return false
@@ -135,7 +139,7 @@ func (s *Service) eachKeyOf(userID string, now time.Time, selected func(*state.O
 			visit(&k, makers.UserID == userID)
 		}
 		scanned += read
-		return scanned < organization.MaxKeysScanned, nil
+		return scanned < maxRead, nil
 	})
-	return err == nil && scanned < organization.MaxKeysScanned
+	return err == nil && scanned < maxRead
 }

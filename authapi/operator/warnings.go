@@ -16,7 +16,7 @@ type warningsKey struct{}
 
 // WithWarnings returns a context in which changes of the cluster of rs pass their warnings to fn.
 func WithWarnings(ctx context.Context, rs *Repairs, fn func(warning string)) context.Context {
-	source := consequence.Source{State: rs.s.state, Settings: rs.s.settings, Clock: rs.s.clock}
+	source := consequence.Source{State: rs.s.state, Settings: rs.s.settings, Clock: rs.s.clock, Limits: rs.s.limits, AllKeys: true}
 	return cluster.WithWatcher(context.WithValue(ctx, warningsKey{}, fn), source.Watch(nil, fn))
 }
 

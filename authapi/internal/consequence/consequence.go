@@ -3,12 +3,13 @@
 // Start with [Source.Watch]. Its watcher sees each command that a call proposes, so no handler has to ask for a comparison. A warning
 // says what has ended, widened or been created, or what has not followed. The package repeats none of the state machine's rules.
 //
-// It reads only this node's state, and a bounded part of it. It never fails a call: the change is made, and its result may hold a
+// It reads only this node's state, and a bounded part of it unless [Source.AllKeys] is set. It never fails a call: the change is made, and its result may hold a
 // secret that is shown only once. A concurrent change of the same record can add a warning or hide one.
 package consequence
 
 import (
 	"fmt"
+	"math"
 	"strings"
 	"sync"
 	"time"
@@ -20,11 +21,14 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Source is what comparisons read. All fields are required.
+// Source is what comparisons read.
 type Source struct {
 	State    cluster.State
 	Settings policy.InForce
 	Clock    cluster.Clock
+	Limits   policy.Limits // names buckets; without it, limits are not compared
+	// AllKeys lifts the bound from the search for a leaver's keys, and names them all. Only operators may cause that much work.
+	AllKeys bool
 }
 
 // maxRead bounds the records that the searches of one call read, however many commands it proposes.
@@ -38,7 +42,7 @@ func (s Source) Watch(caller *credential.Principal, warn func(string)) cluster.W
 	return func(cmd state.Command) func() {
 		mu.Lock()
 		defer mu.Unlock()
-		c := &comparison{from: s.State, set: s.Settings.Live(), now: s.Clock(), caller: caller, left: &left, send: warn}
+		c := &comparison{from: s.State, set: s.Settings.Live(), now: s.Clock(), caller: caller, left: &left, send: warn, limits: s.Limits, allKeys: s.AllKeys}
 		compare := c.begin(cmd)
 		return func() {
 			mu.Lock()
@@ -59,6 +63,9 @@ type comparison struct {
 	caller *credential.Principal
 	left   *int // of maxRead
 	send   func(string)
+
+	limits  policy.Limits
+	allKeys bool
 }
 
 func (c *comparison) begin(cmd state.Command) (compare func()) {
@@ -117,25 +124,44 @@ func (c *comparison) warn(id, format string, args ...any) {
 const maxNamed = 3
 
 // named returns a text such as "a, b, c and 2 more".
-func named(ids []string) string {
-	text := strings.Join(ids[:min(len(ids), maxNamed)], ", ")
-	if len(ids) > maxNamed {
-		text += fmt.Sprintf(" and %d more", len(ids)-maxNamed)
+func named(ids []string) string { return namedUpTo(ids, maxNamed) }
+
+func namedUpTo(ids []string, most int) string {
+	text := strings.Join(ids[:min(len(ids), most)], ", ")
+	if len(ids) > most {
+		text += fmt.Sprintf(" and %d more", len(ids)-most)
 	}
 	return text
+}
+
+// searchLeaversKeys is searchKeys from the first key, and without its bounds if Source.AllKeys is set.
+func (c *comparison) searchLeaversKeys(org string, visit func(*state.APIKey)) (complete bool) {
+	most, left := organization.MaxKeysScanned, c.left
+	if c.allKeys {
+		most, left = math.MaxInt, new(math.MaxInt)
+	}
+	return c.readKeys(org, "", most, left, func(k *state.APIKey) bool {
+		visit(k)
+		return true
+	})
 }
 
 // searchKeys passes an organization's keys to visit until that returns false. It begins after the id from, and goes on with the first
 // key. It reports whether it has ended before its bound.
 func (c *comparison) searchKeys(org, from string, visit func(*state.APIKey) (goOn bool)) (complete bool) {
+	return c.readKeys(org, from, organization.MaxKeysScanned, c.left, visit)
+}
+
+// readKeys is searchKeys for about most keys, which it subtracts from left.
+func (c *comparison) readKeys(org, from string, most int, left *int, visit func(*state.APIKey) (goOn bool)) (complete bool) {
 	after, wrapped := from, from == ""
-	for read := 0; read < organization.MaxKeysScanned && *c.left > 0; {
+	for read := 0; read < most && *left > 0; {
 		page, err := c.from.Keys(org, after, organization.KeyPage)
 		if err != nil {
 			return false
 		}
 		read += len(page)
-		*c.left -= len(page)
+		*left -= len(page)
 		for i := range page {
 			after = page[i].ID
 			if (wrapped && from != "" && after > from) || !visit(&page[i]) {

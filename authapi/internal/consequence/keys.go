@@ -11,12 +11,18 @@ import (
 )
 
 func (c *comparison) ofNewKey(k *state.APIKey) func() {
-	if c.organization(k.OrganizationID) == nil {
+	org := c.organization(k.OrganizationID)
+	if org == nil {
 		return nil
 	}
 	return func() {
-		if after, _ := c.from.Key(k.ID); after != nil {
-			c.reviewKey(new(state.APIKey), after)
+		after, _ := c.from.Key(k.ID)
+		if after == nil {
+			return
+		}
+		c.reviewKey(new(state.APIKey), after)
+		if after.Inherits&state.SharesLimit == 0 { // otherwise the limit is not the caller's choice
+			c.compareOwnLimits(org, &state.APIKey{ID: after.ID, OrganizationID: org.ID, Owner: after.Owner, Environment: after.Environment}, after)
 		}
 	}
 }
@@ -45,6 +51,9 @@ func (c *comparison) ofKey(id string, review bool) func() {
 		}
 		if before.Inherits&state.SharesLimit != 0 && after.Inherits&state.SharesLimit == 0 {
 			c.warn(id, "the key no longer shares the limit of %s, so the two limits add up", after.CreatedBy)
+		}
+		if after.RateLimit != before.RateLimit || after.RateWindow != before.RateWindow {
+			c.compareOwnLimits(org, before, after)
 		}
 		c.compareDescendants(descendants, before, after)
 		if review {

@@ -12,6 +12,9 @@ import (
 // maxListed is the number of members, and of invitations, that an organization can have.
 const maxListed = 1000
 
+// maxLeaversKeys is how many keys of a leaver a warning names to an operator. They fit into web.WarningWriter beside the other warnings.
+const maxLeaversKeys = 30
+
 func (c *comparison) ofMember(orgID, userID string) func() {
 	org, err := organization.Read(c.from, orgID)
 	if err != nil || org == nil || !c.manages(org) {
@@ -32,7 +35,8 @@ func (c *comparison) ofMember(orgID, userID string) func() {
 			c.warnOfKeysOf(orgID, userID)
 		}
 		if lostKeys {
-			c.warnOfInvitees(userID, "the invitations that the user has sent can no longer be accepted", c.invitationsFrom(userID, orgID))
+			c.warnOfInvitees(userID, "the invitations that the user has sent can no longer be accepted", c.invitationsFrom(userID, orgID),
+				"that lasts only while the user is not an admin there, so end them with `sluice invitation withdraw`, or invite those people again")
 		}
 		if after != nil && seesRoutes {
 			r := c.risks()
@@ -47,7 +51,7 @@ func (c *comparison) ofMember(orgID, userID string) func() {
 func (c *comparison) warnOfKeysOf(org, userID string) {
 	var own, unlimited, descending []string
 	states := organization.NewKeyStates(c.from, c.now)
-	complete := c.searchKeys(org, "", func(k *state.APIKey) bool {
+	complete := c.searchLeaversKeys(org, func(k *state.APIKey) {
 		makers, err := states.Makers(k)
 		seen := organization.MayKnowSecret(k, userID, c.now)
 		switch {
@@ -60,10 +64,17 @@ func (c *comparison) warnOfKeysOf(org, userID string) {
 				unlimited = append(unlimited, k.ID)
 			}
 		}
-		return true
 	})
 	if own != nil {
-		c.warn(userID, "keys that the user has created or rotated still work: %s; give each a new secret with `sluice key rotate`", named(own))
+		list := named(own)
+		if c.allKeys {
+			list = namedUpTo(own, maxLeaversKeys)
+		}
+		c.warn(userID, "keys that the user has created or rotated still work: %s; give each a new secret with `sluice key rotate`", list)
+	}
+	if c.allKeys && len(own) > maxLeaversKeys {
+		c.warn(userID, "the other keys have the user's id in created_by of `sluice key list --organization %s --limit 0 --output json`, "+
+			"or in `sluice audit --event api_key.rotated`", org)
 	}
 	if unlimited != nil {
 		c.warn(userID, "with the scope * of %s, the user can become an admin again", named(unlimited))
@@ -81,12 +92,11 @@ func (c *comparison) warnOfKeysOf(org, userID string) {
 func (c *comparison) warnOfKeptKeys(before, after *state.Organization) {
 	var kept []string
 	states := organization.NewKeyStates(c.from, c.now)
-	c.searchKeys(after.ID, "", func(k *state.APIKey) bool {
+	c.searchLeaversKeys(after.ID, func(k *state.APIKey) {
 		makers, err := states.Makers(k)
 		if err == nil && makers.UserStops(before) != makers.UserStops(after) && k.State(c.now.UnixMilli()) == state.KeyEnabled {
 			kept = append(kept, k.ID)
 		}
-		return true
 	})
 	switch {
 	case kept == nil:
@@ -141,7 +151,7 @@ func (c *comparison) ofInvitations(sender, kind string, organizations ...string)
 			is, err := c.from.Invitation(was.OrganizationID, was.Invitee())
 			return err != nil || (is != nil && is.Open(user, c.now.UnixMilli()))
 		})
-		c.warnOfInvitees(sender, "the invitations that the "+kind+" has sent have ended", ended)
+		c.warnOfInvitees(sender, "the invitations that the "+kind+" has sent have ended", ended, "invite those people again")
 	}
 }
 
@@ -164,7 +174,7 @@ func (c *comparison) invitationsFrom(sender string, organizations ...string) (op
 }
 
 // warnOfInvitees names no e-mail address, because proxies may log a response's headers.
-func (c *comparison) warnOfInvitees(sender, what string, invitations []state.Invitation) {
+func (c *comparison) warnOfInvitees(sender, what string, invitations []state.Invitation, cure string) {
 	if len(invitations) == 0 {
 		return
 	}
@@ -172,5 +182,5 @@ func (c *comparison) warnOfInvitees(sender, what string, invitations []state.Inv
 	for _, i := range invitations {
 		organizations = append(organizations, i.OrganizationID)
 	}
-	c.warn(sender, "%s: %d in %s; invite those people again", what, len(invitations), named(slices.Compact(organizations)))
+	c.warn(sender, "%s: %d in %s; %s", what, len(invitations), named(slices.Compact(organizations)), cure)
 }

@@ -120,6 +120,8 @@ func (c *comparison) compareOwners(org *state.Organization, id string, old, chan
 	if after.Billing != before.Billing {
 		c.warnOfLongPeriods(id, after.Billing)
 	}
+	was, is := policy.Account{Organization: org, Owner: old}, policy.Account{Organization: org, Owner: changed}
+	c.compareTerms(id, id, was, is)
 	if after.Plan == before.Plan {
 		return
 	}
@@ -127,10 +129,10 @@ func (c *comparison) compareOwners(org *state.Organization, id string, old, chan
 		c.warnOfRefills(org.ID, id)
 	}
 	r := c.risks()
-	was, is := policy.Account{Organization: org, Owner: old}, policy.Account{Organization: org, Owner: changed}
 	r.Add(id, policy.UncountedWarning(c.set, policy.OwnersKeys, was, is))
 	if index, ok := c.from.(cluster.OwnerIndex); ok {
 		keys, _ := index.KeysOfOwner(org.ID, id, "", maxReviewed)
+		c.warnOfOwnLimits(id, org, keys, func(*state.APIKey) bool { return true })
 		states, working := organization.NewKeyStates(c.from, c.now), 0
 		for i := range keys {
 			r.AddKey(keys[i].ID, &keys[i])
@@ -195,8 +197,11 @@ func (c *comparison) ofOrganization(id string) func() {
 			c.warnOfOwnersTerms(after)
 			c.warnOfKeptKeys(before, after)
 		}
+		c.compareTerms(nameOf(after), "", policy.Account{Organization: before}, policy.Account{Organization: after})
 		if after.Plan != before.Plan {
 			r := c.risks()
+			keys, _ := c.from.Keys(after.ID, "", maxReviewed)
+			c.warnOfOwnLimits(nameOf(after), after, keys, func(k *state.APIKey) bool { return k.Owner == "" || r.hasNoPlan(after, k.Owner) })
 			r.addPlan(before, after)
 			if !after.Seller { // a seller's keys belong to many customers
 				r.Add(after.ID, policy.UnsharedPlanWarning(c.set, after.Plan, policy.ByOrganization))

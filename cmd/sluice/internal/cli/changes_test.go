@@ -32,6 +32,7 @@ const (
 	bobsKeys     = "keys that the user has created or rotated still work: BACKEND"
 	theirKeys    = "keys that descend from the user's keys still work: PARENT, CHILD"
 	bobsInvitees = "the invitations that the user has sent can no longer be accepted: 1 in ORG"
+	ownLimits    = "these keys keep their own limits"
 	staleRefills = "does not follow the plan"
 	unsettled    = "These balances have credits or debts"
 	newPassword  = "BOB.PasswordHash"
@@ -77,7 +78,10 @@ var changeCases = map[string][]changeCase{
 		{line: "key update PLAIN --limit 30", named: "PLAIN.RateLimit=30"},
 		{line: "key update PLAIN --limit 30 --window month", named: "PLAIN.RateLimit=30"},
 		{line: "key update PARENT --limit 30", named: "PARENT.RateLimit=30 PARENT.RateCapped", others: told{"CHILD.RateLimit": "get another limit too: 1 (CHILD)"}},
-		{line: "key update PLAIN --limit 500 --window 1h", named: "PLAIN.Window=3600", others: told{"PLAIN.Day": lostCalendar, "PLAIN.Zone": lostCalendar}},
+		{
+			line: "key update PLAIN --limit 500 --window 1h", named: "PLAIN.Window=3600", others: told{"PLAIN.Day": lostCalendar, "PLAIN.Zone": lostCalendar},
+			says: []string{"the policy day allows only 70"},
+		},
 		{line: "key update PLAIN --anchor-day MOVED", named: "PLAIN.Day=MOVED"},
 		{line: "key update PLAIN --time-zone Europe/Berlin", named: "PLAIN.Zone=Europe/Berlin"},
 		{line: "key update PLAIN --clear scope", named: "PLAIN.Scopes=[]"},
@@ -119,7 +123,10 @@ var changeCases = map[string][]changeCase{
 		{
 			line: "owner set ORG acme --plan max", named: "ORG/acme.Plan=max",
 			others: told{"ORG/acme.Limit:api_key": "have ended, and will not return: api_key=2000", "ORG/acme.Until:api_key": "api_key=2000 until LATER"},
-			says:   []string{"still replace its limits: month=500", "the refill of credits " + staleRefills, "the refill of included " + staleRefills},
+			says: []string{
+				"still replace its limits: month=500", "the refill of credits " + staleRefills, "the refill of included " + staleRefills,
+				ownLimits, "the policy month allows only 500",
+			},
 		},
 		{line: "owner set ORG acme --disable", named: "ORG/acme.Disabled=true"},
 		{first: "owner set ORG acme --disable", line: "owner set ORG acme --enable", named: "ORG/acme.Disabled=false"},
@@ -128,7 +135,7 @@ var changeCases = map[string][]changeCase{
 		{line: "owner set ORG acme --anchor-day MOVED", named: "ORG/acme.Day=MOVED INCLUDED.Day=MOVED", others: told{"INCLUDED.NextRefill": "the next refill of included now comes at"}},
 		{line: "owner set ORG acme --time-zone Asia/Kolkata", named: "ORG/acme.Zone INCLUDED.Zone", others: told{"INCLUDED.NextRefill": "the next refill of included now comes at"}},
 		{line: "owner set ORG acme --metadata a=9", named: "ORG/acme.Metadata:a=9"},
-		{line: "owner set ORG acme --override month=300", named: "ORG/acme.Limit:month=300", others: told{
+		{line: "owner set ORG acme --override month=300", named: "ORG/acme.Limit:month=300", says: []string{"the policy month allows only 300"}, others: told{
 			"ORG/acme.Until:month":   "will not return: month=500 until LATER",
 			"ORG/acme.Limit:api_key": "api_key=2000", "ORG/acme.Until:api_key": "api_key=2000 until LATER",
 		}},
@@ -138,15 +145,15 @@ var changeCases = map[string][]changeCase{
 		},
 		{
 			first: "owner set ORG acme --override month=5000", line: "owner set ORG acme --override month=5010 --until SOON",
-			named: "ORG/acme.Limit:month=5010 ORG/acme.Until:month", says: []string{"will not return: month=5000"},
+			named: "ORG/acme.Limit:month=5010 ORG/acme.Until:month", says: []string{"will not return: month=5000", "the policy day allows only 70"},
 		},
 		{line: "owner set ORG acme --clear name", named: "ORG/acme.Name="},
-		{line: "owner set ORG acme --clear plan", named: "ORG/acme.Plan=", says: []string{"still replace its limits: month=500", staleRefills}},
+		{line: "owner set ORG acme --clear plan", named: "ORG/acme.Plan=", says: []string{"still replace its limits: month=500", staleRefills, ownLimits}},
 		{line: "owner set ORG acme --clear time-zone", named: "ORG/acme.Zone= INCLUDED.Zone=", others: told{"INCLUDED.NextRefill": "the next refill of included"}},
 		{line: "owner set ORG acme --clear metadata", named: "ORG/acme.Metadata:a= ORG/acme.Metadata:b="},
 		{
 			line: "owner set ORG acme --clear overrides", named: "ORG/acme.Limit:month ORG/acme.Until:month ORG/acme.Limit:api_key ORG/acme.Until:api_key",
-			says: []string{"will not return: month=500"},
+			says: []string{"will not return: month=500", "the policy month allows only 700"},
 		},
 		{
 			line: "owner delete ORG acme", named: "-ORG/acme", says: []string{unsettled},
@@ -159,8 +166,8 @@ var changeCases = map[string][]changeCase{
 		{line: "org rename ORG renamedNUMBER", named: "ORG.Name=renamedNUMBER"},
 		{line: "org disable ORG", named: "ORG.DisabledAt", says: []string{"its keys (4)", "all its customers (1)"}},
 		{first: "org disable ORG", line: "org enable ORG", named: "ORG.DisabledAt=0"},
-		{line: "org set-plan ORG max", named: "ORG.Plan=max", says: []string{"still replace its limits: month=700 until LATER, day=70"}},
-		{line: "org set-plan ORG --none", named: "ORG.Plan=", says: []string{"still replace its limits: month=700"}},
+		{line: "org set-plan ORG max", named: "ORG.Plan=max", says: []string{"still replace its limits: month=700 until LATER, day=70", ownLimits}},
+		{line: "org set-plan ORG --none", named: "ORG.Plan=", says: []string{"still replace its limits: month=700", ownLimits}},
 		{line: "org set-seller ORG --off", named: "ORG.Seller=false", says: []string{"the plans and overrides of these owners no longer apply: acme"}},
 		{first: "org set-seller ORG --off", line: "org set-seller ORG", named: "ORG.Seller=true", says: []string{"apply again: acme"}},
 		{
