@@ -43,13 +43,26 @@ func PrintList[T any](ctx context.Context, f *ListFlags, env shell.Env, list adm
 func ShowList[T any](ctx context.Context, f *Flags, env shell.Env, client *Client, list Target, query url.Values, limit int,
 	line func(w io.Writer, v *T) error) error {
 	stdout := shell.Escaping(env.Stdout)
-	_, err := EachListed(ctx, client, list, query, limit, func(v *verbatim[T]) error {
+	more, err := EachListed(ctx, client, list, query, limit, func(v *verbatim[T]) error {
 		if f.Output == "json" {
 			return json.NewEncoder(stdout).Encode(v.raw)
 		}
 		return line(stdout, &v.value)
 	})
+	TellMore(env, more, "entries", limit)
 	return err
+}
+
+// TellMore says that a list which has ended at its limit leaves entries out, if more is true. Every listing calls it, because an
+// operator takes a silent list for whole.
+func TellMore(env shell.Env, more bool, entries string, limit int) {
+	cure := "raise --limit"
+	if limit == MaxListed {
+		cure = "--limit is at its maximum, so add a filter"
+	}
+	if more {
+		fmt.Fprintf(env.Stderr, "sluice: there are more %s: %s\n", entries, cure)
+	}
 }
 
 // EachListed calls fn with up to limit elements of a list, and reports whether the list goes on.

@@ -146,9 +146,7 @@ func (c *keyListCommand) Run(ctx context.Context, env shell.Env) error {
 				err = explainEmpty(ctx, env, client, query.Get("organization_id"))
 			}
 		}
-		if more {
-			fmt.Fprintln(env.Stderr, "sluice: there are more keys: raise --limit")
-		}
+		adminclient.TellMore(env, more, "keys", c.Limit)
 		return err
 	})
 }
