@@ -200,7 +200,10 @@ func TestClusterKeys_CallTheAdminAPI(t *testing.T) {
 func TestStatus_SaysWhenTheLevelRises(t *testing.T) {
 	t.Parallel()
 	for fields, when := range map[string]string{
-		`"nodes":[{"level":6},{"name":"b","level":5},{"name":"c"}]`: "ten minutes after the new version also runs on b, c",
+		`"nodes":[{"level":6},{"name":"b","level":5},{"name":"c"}]`:      "ten minutes after the new version also runs on b, c",
+		`"nodes":[{"level":6,"version":"6"},{"name":"b","version":"6"}]`: "ten minutes after the cluster hears from b again, still with the new version",
+		`"nodes":[{"level":6,"version":"6"},{"name":"b","version":"5"},{"name":"c","version":"6"}]`: "ten minutes after the new version also runs on b, " +
+			"and after the cluster hears from c again, still with the new version",
 		`"nodes":[{"level":6}]`: "in about ten minutes",
 		`"nodes":[{"level":6}],"level_rises_at":"2030-01-01T10:00:00Z"`: "at 2030-01-01T10:00:00Z",
 	} {

@@ -160,20 +160,31 @@ func writeLeaves(w io.Writer, leaves []adminapi.LeaveEntry) {
 // writeLevel says during an upgrade until when nodes can go back to the previous version. Otherwise it writes nothing.
 func writeLevel(w io.Writer, s adminapi.ClusterStatus) {
 	var next uint64
-	var awaited []string
+	var old, silent, awaited []string
+	upgraded := func(n adminapi.NodeStatus) bool { return n.Level != nil && *n.Level > s.Level }
 	for _, n := range s.Nodes {
-		if n.Level == nil || *n.Level <= s.Level {
-			awaited = append(awaited, cmp.Or(n.Name, n.ID))
-		} else if next == 0 || *n.Level < next {
-			next = *n.Level
+		sameVersion := func(other adminapi.NodeStatus) bool { return upgraded(other) && other.Version == n.Version }
+		switch {
+		case upgraded(n):
+			next = min(cmp.Or(next, *n.Level), *n.Level)
+		case !n.Alive && n.Version != "" && slices.ContainsFunc(s.Nodes, sameVersion):
+			silent = append(silent, cmp.Or(n.Name, n.ID)) // it may have gone back to the old version since
+		default:
+			old = append(old, cmp.Or(n.Name, n.ID))
 		}
+	}
+	if old != nil {
+		awaited = append(awaited, "the new version also runs on "+strings.Join(old, ", "))
+	}
+	if silent != nil {
+		awaited = append(awaited, "the cluster hears from "+strings.Join(silent, ", ")+" again, still with the new version")
 	}
 	when := "in about ten minutes"
 	switch {
 	case next == 0:
 		return
 	case len(awaited) > 0:
-		when = "ten minutes after the new version also runs on " + strings.Join(awaited, ", ")
+		when = "ten minutes after " + strings.Join(awaited, ", and after ")
 	case s.LevelRisesAt != nil:
 		when = "at " + s.LevelRisesAt.Format(time.RFC3339)
 	}
