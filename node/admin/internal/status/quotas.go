@@ -3,6 +3,7 @@ package status
 import (
 	"cmp"
 	"fmt"
+	"sync"
 	"time"
 
 	"sluice/limiter/allowance"
@@ -40,6 +41,7 @@ func (a *Collector) addAllowances(s *adminapi.ClusterStatus, q *allowance.Node, 
 			s.Nodes[i].Allowances = h.Allowances
 		}
 	}
+	restored := sync.OnceValue(a.restoredLoss)
 	for _, h := range book.LostSince(new(quota.Book)) {
 		at := *unixMillis(h.At)
 		if now.Sub(at) >= lossShown {
@@ -52,10 +54,13 @@ func (a *Collector) addAllowances(s *adminapi.ClusterStatus, q *allowance.Node, 
 			lost.Detail += fmt.Sprintf(". Its allowances of %s count as spent until the windows end: at most %.3g %% of each quota",
 				quotasText(quotas), 100*q.Allowance)
 		}
-		if lost.Prepaid != nil {
+		switch {
+		case lost.Prepaid != nil:
 			lost.Detail += ". " + lost.Prepaid.Detail
-		} else if h.Cause == quota.CauseRestored || a.fsm.Level() < quota.LossesLevel { // these losses have no events
+		case a.fsm.Level() < quota.LossesLevel: // these losses have no events
 			lost.Detail += ". Balances lose such units permanently: give back what `sluice balance list` shows as in doubt"
+		case h.Cause == quota.CauseRestored && restored() != "":
+			lost.Detail += ". " + restored()
 		}
 		s.LostAllowances = append(s.LostAllowances, lost)
 	}
