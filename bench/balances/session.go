@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -102,7 +103,14 @@ func (s *session) newCustomer(ctx context.Context) error {
 	}
 	var made struct{ ID string }
 	body := object{"policy": creditsPolicy, "organization_id": s.Organization, "key_id": id}
-	if err := s.api.Do(ctx, http.MethodPost, "/api/v1/balances", s.manager, body, &made); err != nil {
+	err = s.api.Do(ctx, http.MethodPost, "/api/v1/balances", s.manager, body, &made)
+	if err == nil && !strings.HasPrefix(made.ID, "bal_") {
+		err = apiclient.ErrForeign
+	}
+	switch {
+	case errors.Is(err, apiclient.ErrForeign):
+		return fmt.Errorf("create a balance: %w", err)
+	case err != nil:
 		return fmt.Errorf("create a balance, which needs a seller and the settings in docs/operate/bench.md: %w", err)
 	}
 	s.customer, s.balance = secret, "/api/v1/balances/"+made.ID

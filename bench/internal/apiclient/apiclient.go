@@ -114,13 +114,13 @@ func (c *Client) Do(ctx context.Context, method, path, token string, body, out a
 			continue
 		}
 		if status < 200 || status > 299 {
-			return statusError(method, path, status, answer)
+			return statusError(method, path, status, header, answer)
 		}
 		if out == nil {
 			return nil
 		}
 		if err := json.Unmarshal(answer, out); err != nil {
-			return fmt.Errorf("decode the response to %s %s: %w", method, path, err)
+			return fmt.Errorf("decode the response to %s %s: %w: %w", method, path, err, ErrForeign)
 		}
 		return nil
 	}
@@ -223,12 +223,21 @@ func (e *UnreachableError) Error() string { return "send: " + e.err.Error() }
 
 func (e *UnreachableError) Unwrap() error { return e.err }
 
-func statusError(method, path string, status int, answer []byte) error {
+// ErrForeign means that a call of Sluice's API has gone to an application.
+var ErrForeign = errors.New("the response is not from Sluice: set api_hosts if a route covers this path, " +
+	"and use a target whose host is in it, or pass --admin")
+
+func statusError(method, path string, status int, header http.Header, answer []byte) error {
 	var p struct {
 		Code, Detail string
 		Errors       []struct{ Field, Detail string }
 	}
-	if json.Unmarshal(answer, &p) != nil || p.Code == "" {
+	isProblem := json.Unmarshal(answer, &p) == nil && p.Code != ""
+	isOwn := isProblem && strings.HasPrefix(header.Get("Content-Type"), "application/problem+json") && p.Code != "bad_gateway"
+	switch {
+	case !isOwn && header.Get("X-Request-Id") != "": // the gateway adds this header, which a balancer's error page lacks
+		return fmt.Errorf("%s %s: status %d: %w", method, path, status, ErrForeign)
+	case !isProblem:
 		return fmt.Errorf("%s %s: status %d", method, path, status)
 	}
 	err := fmt.Errorf("%s %s: %d %s: %s", method, path, status, p.Code, p.Detail)

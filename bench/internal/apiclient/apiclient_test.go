@@ -52,6 +52,39 @@ func TestClient_WaitsForLimits(t *testing.T) {
 	}
 }
 
+func TestDo_TellsAnApplicationFromABalancer(t *testing.T) {
+	t.Parallel()
+	const problem = "application/problem+json"
+	for _, tt := range []struct {
+		from                  string
+		status                int
+		requestID, kind, body string
+		foreign               bool
+	}{
+		{"an application's page", 200, "req_1", "text/html", "<p>", true},
+		{"an application's 404", 404, "req_1", "text/html", "<p>", true},
+		{"an application's error in JSON", 400, "req_1", "application/json", `{"code":"bad"}`, true},
+		{"the gateway, without its application", 502, "req_1", problem, `{"code":"bad_gateway"}`, true},
+		{"Sluice's API", 403, "req_1", problem, `{"code":"forbidden"}`, false},
+		{"a balancer", 502, "", "text/html", "<p>", false},
+		{"a balancer", 403, "", "text/html", "<p>", false},
+	} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("X-Request-Id", tt.requestID)
+			w.Header().Set("Content-Type", tt.kind)
+			w.WriteHeader(tt.status)
+			_, _ = w.Write([]byte(tt.body))
+		}))
+		c := New(server.URL, Trust{}, time.Minute, func(string) {})
+		err := c.Do(t.Context(), http.MethodGet, "/", "", nil, new(struct{}))
+		if err == nil || strings.Contains(err.Error(), "api_hosts") != tt.foreign {
+			t.Errorf("%s: got %v, want api_hosts in it: %t", tt.from, err, tt.foreign)
+		}
+		c.Close()
+		server.Close()
+	}
+}
+
 func TestCalls_UseNoProxy(t *testing.T) {
 	proxy := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { t.Errorf("the proxy got %s", r.URL) }))
 	defer proxy.Close()

@@ -208,8 +208,6 @@ func judgeGateway(a wire.Answer) outcome {
 	return o
 }
 
-var errForeignAnswer = errors.New("the response is not from Sluice: use a target whose host is in api_hosts, or pass --admin")
-
 // limitsCheck asks about as many keys of the caller's own as there are API keys, chosen apart from these.
 func limitsCheck(l *Load, m *material, random *rand.Rand) operation {
 	check := l.Check
@@ -232,7 +230,7 @@ func limitsCheck(l *Load, m *material, random *rand.Rand) operation {
 		judge: func(a wire.Answer) outcome {
 			o := byStatus(a)
 			if l.Check == nil && o.kind == "" && !o.refused && !bytes.Contains(a.Body, []byte(`"allowed":`)) {
-				return outcome{status: a.Status, kind: "foreign answer", err: errForeignAnswer}
+				return outcome{status: a.Status, kind: "foreign answer", err: apiclient.ErrForeign}
 			}
 			o.refused = o.refused || bytes.Contains(a.Body, refused)
 			return o

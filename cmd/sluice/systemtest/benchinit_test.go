@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -40,6 +41,14 @@ func benchJSON[Report any](t *testing.T, line string) (report Report) {
 func interruptBench(t *testing.T, line, at string) {
 	t.Helper()
 	cmd := benchCommand(t, line+" --progress")
+	if last := signalBench(t, cmd, at, os.Interrupt); cmd.ProcessState.ExitCode() != 1 || !strings.Contains(last, "interrupt") {
+		t.Errorf("sluice bench %s ended with %v: %s", line, cmd.ProcessState, last)
+	}
+}
+
+// signalBench runs cmd, and sends a signal whenever its progress shows a text. It returns the last line.
+func signalBench(t *testing.T, cmd *exec.Cmd, at string, signal os.Signal) (last string) {
+	t.Helper()
 	progress, err := cmd.StderrPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -47,14 +56,57 @@ func interruptBench(t *testing.T, line, at string) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	var last string
 	for lines := bufio.NewScanner(progress); lines.Scan(); {
 		if last = lines.Text(); strings.Contains(last, at) {
-			cmd.Process.Signal(os.Interrupt)
+			cmd.Process.Signal(signal)
 		}
 	}
-	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != 1 || !strings.Contains(last, "interrupt") {
-		t.Errorf("sluice bench %s ended with %v: %s", line, err, last)
+	_ = cmd.Wait() // the callers read ProcessState
+	return last
+}
+
+func TestBench_CleansUpOrNamesWhatIsLeft_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	c := harness.StartInitCluster(t, 1)
+	line := "run --rate 20 --keys 1 --warmup 0s --admin " + c.AdminURL(t, 1)
+	const busy, leftovers = "answers/s", "accounts of other runs: 1, first bench"
+	accounts := func() int { return strings.Count(c.Operate(t, 1, "user", "list"), "@bench.example") }
+
+	if last := signalBench(t, benchCommand(t, line+" --progress --duration 1m"), busy, syscall.SIGHUP); accounts() != 0 {
+		t.Errorf("a hangup has left accounts: %s", last)
+	}
+	detached := benchCommand(t, line+" --progress --duration 3s")
+	detached.Path, detached.Args = "/bin/sh", append([]string{"sh", "-c", `exec nohup "$@"`, "sh"}, detached.Args...)
+	if last := signalBench(t, detached, busy, syscall.SIGHUP); !detached.ProcessState.Success() {
+		t.Errorf("under nohup, a hangup has ended the run: %s", last)
+	}
+	for _, killed := range []bool{false, true} {
+		if killed {
+			signalBench(t, benchCommand(t, line+" --progress --duration 1m"), busy, syscall.SIGKILL)
+		}
+		out, err := benchCommand(t, line+" --duration 1s").CombinedOutput()
+		if err != nil || strings.Contains(string(out), leftovers) != killed || (accounts() == 1) != killed {
+			t.Errorf("after a killed run: %t; got %d accounts, the error %v and %s", killed, accounts(), err, out)
+		}
+	}
+}
+
+func TestBench_NamesAPIHostsIfARouteHidesTheAPI_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	c := harness.StartInitCluster(t, 1, "SLUICE_API_HOSTS=[]")
+	for _, application := range []http.HandlerFunc{http.NotFound, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"id":"1"}`) }} {
+		server := httptest.NewServer(application)
+		defer server.Close()
+		file := filepath.Join(t.TempDir(), "settings.toml")
+		harness.WriteExample(t, file, harness.ReadPage(t, "docs/operate/bench.md").Blocks("toml")[0].Text+
+			fmt.Sprintf("[[routes]]\nname = 'app'\npath = '/'\nupstream = %q\nrules = [{ methods = ['*'] }]\n", server.URL))
+		c.Operate(t, 1, "settings", "apply", file, "--yes")
+		out, err := benchCommand(t, "accuracy --trials top-up --admin "+c.AdminURL(t, 1)).CombinedOutput()
+		if err == nil || !strings.Contains(string(out), "set api_hosts") || strings.Contains(string(out), "needs a seller") {
+			t.Errorf("got %v, and %s", err, out)
+		}
 	}
 }
 

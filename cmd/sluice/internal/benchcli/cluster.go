@@ -59,6 +59,9 @@ func (f *benchClusterFlags) cluster(ctx context.Context, env shell.Env) (c bench
 		if err != nil {
 			return c, err
 		}
+		if c.operators == nil {
+			tellOfLeftovers(ctx, env, client)
+		}
 		c.operators = append(c.operators, operator(client))
 	}
 	c.targets = f.Target

@@ -5,11 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os/signal"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"sluice/bench"
@@ -155,7 +153,7 @@ func (f *benchLoadFlags) load(env shell.Env) (l bench.Load, err error) {
 
 // measure runs the load until it ends, a signal comes, or its time is over. A report may come with an error.
 func (f *benchLoadFlags) measure(ctx context.Context, env shell.Env, load bench.Load) (*bench.LoadReport, error) {
-	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
+	ctx, stop := untilStopped(ctx)
 	defer stop()
 	ctx, cancel := context.WithTimeoutCause(ctx, f.Deadline, fmt.Errorf("not done within %v", f.Deadline))
 	defer cancel()

@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/signal"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/alecthomas/kong"
@@ -38,7 +36,7 @@ func (f *benchScaleFlags) run(ctx context.Context, env shell.Env, rounds int, me
 		return err
 	}
 	defer files.discard()
-	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	ctx, stop := untilStopped(ctx)
 	defer stop()
 	report, err := measure(ctx, scale.Setup{
 		Program: program, Variables: env.Variables, Organizations: f.Organizations, Rounds: rounds,
