@@ -95,8 +95,9 @@ type exportedKey struct {
 }
 
 // WriteExport writes users, organizations, members, owners and keys as NDJSON, in this order and each sorted by id. It writes no
-// secrets or hashes. Deleted users, organizations and owners are left out. Revoked keys are included, because the audit log refers to
-// them. Plans and policies have their original names, which an import accepts before and after a rename.
+// secrets or hashes. Deleted users, organizations and owners are left out, and their keys are written as revoked. Revoked keys are
+// included, because the audit log refers to them. Plans and policies have their original names, which an import accepts before and after
+// a rename.
 func WriteExport(w io.Writer, from Export) error {
 	out := json.NewEncoder(w)
 	out.SetEscapeHTML(false)
@@ -115,8 +116,10 @@ func WriteExport(w io.Writer, from Export) error {
 		return err
 	}
 	withOwners := map[string]*state.Organization{}
+	ended := deletions{organizations: map[string]int64{}, owners: map[[2]string]bool{}}
 	if err := from.Organizations(func(o *state.Organization) error {
 		if o.DeletedAt != 0 {
+			ended.organizations[o.ID] = o.DeletedAt
 			return nil
 		}
 		if o.Owners > 0 {
@@ -129,10 +132,29 @@ func WriteExport(w io.Writer, from Export) error {
 	if err := from.Members(func(m *state.Membership) error { return out.Encode(exportMember(m)) }); err != nil {
 		return err
 	}
-	if err := writeOwners(out, from, withOwners); err != nil {
+	if err := writeOwners(out, from, withOwners, ended); err != nil {
 		return err
 	}
-	return from.Keys(func(k *state.APIKey) error { return out.Encode(exportKey(k)) })
+	now := time.Now().UnixMilli()
+	return from.Keys(func(k *state.APIKey) error { return out.Encode(exportKey(ended.resolve(k, now))) })
+}
+
+// deletions are those that revoke keys without changing their records.
+type deletions struct {
+	organizations map[string]int64   // the time, by id
+	owners        map[[2]string]bool // by organization and id
+}
+
+// resolve returns k as it is after the deletions. A disabled user, organization or owner says so in its own line. If its keys did
+// too, an import would keep them disabled after it is enabled.
+func (d deletions) resolve(k *state.APIKey, now int64) *state.APIKey {
+	auth := state.KeyAuth{
+		Key:          *k,
+		Organization: &state.Organization{DeletedAt: d.organizations[k.OrganizationID]},
+		Owner:        &state.Owner{Revoking: d.owners[[2]string{k.OrganizationID, k.Owner}]},
+	}
+	auth.Resolve(now)
+	return &auth.Key
 }
 
 func exportUser(u *state.User) exportedUser {
@@ -174,13 +196,16 @@ func exportKey(k *state.APIKey) exportedKey {
 	return e
 }
 
-// writeOwners writes the owners of these organizations.
-func writeOwners(out *json.Encoder, from Export, orgs map[string]*state.Organization) error {
+// writeOwners writes the owners of these organizations, and notes in ended those whose deletion is under way.
+func writeOwners(out *json.Encoder, from Export, orgs map[string]*state.Organization, ended deletions) error {
 	with, ok := from.(ownerExport)
 	if !ok {
 		return nil
 	}
 	return with.Owners(func(o *state.Owner) error {
+		if o.Revoking {
+			ended.owners[[2]string{o.OrganizationID, o.ID}] = true
+		}
 		org := orgs[o.OrganizationID]
 		if org == nil || o.Deleted() {
 			return nil
