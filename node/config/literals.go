@@ -213,8 +213,13 @@ func literalOrganization(value string) string {
 }
 
 func literalNetwork(value string) string {
-	if prefix, err := netip.ParsePrefix(value); err == nil && prefix.Masked().Addr().Is4In6() {
+	prefix, err := netip.ParsePrefix(value)
+	switch network := prefix.Masked(); {
+	case err != nil:
+	case network.Addr().Is4In6():
 		return "matches no client, because IPv4 addresses are compared as IPv4: write the network without ::ffff:"
+	case prefix != network:
+		return fmt.Sprintf("has host bits, and matches all of %s: write %[1]s for that network, or %s for the address", network, prefix.Addr())
 	}
 	return ""
 }

@@ -170,6 +170,7 @@ func TestLiterals_ValuesThatNoRequestHas(t *testing.T) {
 		open + "cors = { origins = ['https://a.example'], expose = ['*'], credentials = true }": "cors.expose",
 		open + "host = 'a..example'":                                                            "empty label",
 		"limits.exempt_networks = ['::ffff:10.0.0.0/104']":                                      "matches no client",
+		"limits.exempt_networks = ['127.0.20.5/3']":                                             "matches all of 96.0.0.0/3",
 		"limits.key_ceiling.exempt_organizations = ['org_acme']":                                "matches no organization",
 		"[[auth.issuers]]\nissuer = 'https://a.example'\naudience = 'one, two'":                 "audience",
 	} {
@@ -179,6 +180,19 @@ func TestLiterals_ValuesThatNoRequestHas(t *testing.T) {
 		}
 		if got := strings.Join(live.Config.Notes(), "\n"); !strings.Contains(got, want) {
 			t.Errorf("%s\ngot %q, want %q", text, got, want)
+		}
+	}
+}
+
+func TestLiterals_HostBitsOfProxies(t *testing.T) {
+	t.Parallel()
+	for value, want := range map[string]string{
+		"10.0.0.9/3": "matches all of 0.0.0.0/3", "2001:db8::1/32": "matches all of 2001:db8::/32", "10.0.0.0/8": "", "10.0.0.9/32": "", "10.0.0.9": "",
+	} {
+		c := Default()
+		c.TrustedProxies = []string{value}
+		if got := strings.Join(c.LiteralNotes(), "\n"); !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("%s: got %q, want %q", value, got, want)
 		}
 	}
 }
