@@ -10,6 +10,7 @@ package http2
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -58,6 +59,9 @@ type Server struct {
 
 // Serve serves a TLS connection of the Acceptor. It returns when the connection and all its requests have ended.
 func (s *Server) Serve(raw net.Conn) error {
+	if secure, ok := raw.(*tls.Conn); ok && prohibited(secure.ConnectionState()) {
+		return refuseCipher(secure)
+	}
 	maxHead := 4 * s.HTTP.MaxHeader // up to here our own 431 comes first; beyond it, net/http may close the connection
 	shared := s.Tracker.Share(raw, maxHead)
 	if shared == nil {
