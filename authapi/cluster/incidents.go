@@ -6,7 +6,9 @@ import (
 	"hash/maphash"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -33,6 +35,7 @@ const (
 	incidentSums         = 64 // tenants that a shard keeps sums for, of each kind
 	incidentShards       = 16
 	incidentBatch        = 32 // events in a proposal
+	incidentEmails       = 10 // values of web.Concern.Email that an event names
 )
 
 // IncidentKind says what was refused.
@@ -110,6 +113,7 @@ type incident struct {
 	latest int64            // Unix milliseconds
 	count  int              // since the last event
 	quiet  int64            // not before this time
+	emails []string         // the different ones since the last event; one more than incidentEmails at most
 }
 
 // Incidents collects refusals until Flush writes them to the audit log. It is safe for concurrent use.
@@ -220,7 +224,7 @@ func (in *Incidents) take(shard *incidentShard, class int, kind IncidentKind, no
 		default:
 			events = append(events, p.take(now))
 		}
-		p.count, p.quiet = 0, now+incidentQuiet.Milliseconds()
+		p.count, p.emails, p.quiet = 0, nil, now+incidentQuiet.Milliseconds()
 	}
 	return events
 }
@@ -231,6 +235,13 @@ func (p *incident) take(now int64) state.AuditEvent {
 	e.Detail = append(e.Detail, state.Pair{Name: "attempts", Value: strconv.Itoa(p.count)})
 	if p.count > 1 {
 		e.Detail = append(e.Detail, state.Pair{Name: "first_at", Value: web.FormatTime(e.At)}, state.Pair{Name: "last_at", Value: web.FormatTime(p.latest)})
+	}
+	if len(p.emails) > 1 {
+		others := strings.Join(p.emails[1:min(len(p.emails), incidentEmails)], "; ")
+		if len(p.emails) > incidentEmails {
+			others += "; and more"
+		}
+		e.Detail = append(e.Detail, state.Pair{Name: "other_emails", Value: others})
 	}
 	// The event gets the time of writing. Otherwise a reader who follows the log by time or id would miss it.
 	e.ID, e.At = web.NewID(web.IDEvent, time.UnixMilli(now)), now
@@ -316,6 +327,9 @@ func (in *Incidents) Note(kind IncidentKind, what web.Concern, from netip.Addr, 
 		pending[id] = p
 	}
 	p.latest = now.UnixMilli()
+	if what.Email != "" && len(p.emails) <= incidentEmails && !slices.Contains(p.emails, what.Email) {
+		p.emails = append(p.emails, what.Email)
+	}
 	if p.count++; p.count > 1 {
 		return
 	}

@@ -207,6 +207,7 @@ type Concern struct {
 	Owner        string // of a key, for its usage
 	Environment  string // of a key
 	Issuer       string // of another issuer's user or token
+	Email        string // of a person who was refused, if the event shows it
 	Inactive     bool   // the credential is an opaque token that its issuer calls inactive
 }
 

@@ -156,9 +156,14 @@ func returnTo(c *edge.Call, st *signIn, pairs ...string) {
 }
 
 // noteFailure audits a failed sign-in or link. provider is "" and user is nil if unknown. Without a user, the event's subject
-// is the provider. detail is pairs of name and value.
-func noteFailure(c *edge.Call, provider, reason string, user *state.User, detail ...string) {
-	what := web.Concern{Kind: cluster.KindProvider, ID: provider, Why: reason}
+// is the provider.
+func noteFailure(c *edge.Call, provider, reason string, user *state.User) {
+	noteFailureOf(c, provider, user, web.Concern{Why: reason})
+}
+
+// noteFailureOf is noteFailure for a concern that may have an address. detail is pairs of name and value.
+func noteFailureOf(c *edge.Call, provider string, user *state.User, what web.Concern, detail ...string) {
+	what.Kind, what.ID = cluster.KindProvider, provider
 	if user != nil {
 		what.Organization, what.Kind, what.ID = user.PersonalOrg, cluster.KindUser, user.ID
 	}

@@ -195,7 +195,7 @@ func (s *Service) refuseAddress(c *edge.Call, p *provider, who *person, problem 
 	if owner != nil {
 		emails = owner.Email // the owner reads this event, and must not learn a stranger's other addresses
 	}
-	noteFailure(c, p.Name, problem.Code, owner, "email", emails)
+	noteFailureOf(c, p.Name, owner, web.Concern{Why: problem.Code, Email: emails}, "email", emails)
 	return &toldError{problem}
 }
 

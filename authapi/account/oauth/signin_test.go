@@ -2,6 +2,7 @@ package oauth_test
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"net/url"
@@ -278,6 +279,24 @@ func TestOAuth_EmailsOfOthers(t *testing.T) {
 	x.IDP.Set(idp.User{Subject: "672", Name: "grace", Email: "grace@example.com", NoEmail: true})
 	x.IDP.Fail(idp.Faults{UserInfoSubject: "671"})
 	x.Want(x.SignIn(b, "google", ""), 502, "provider_error")
+}
+
+func TestOAuth_AuditsEachRefusedAddress(t *testing.T) {
+	t.Parallel()
+	for people, more := range map[int]bool{4: false, 30: true} {
+		x := apitest.StartOAuth(t, nil).Ready("google")
+		for i := range people {
+			x.IDP.Set(idp.User{Subject: fmt.Sprint(i), Name: "eve", Email: fmt.Sprintf("eve%d@example.com", i), Unverified: true})
+			x.Want(x.SignIn(x.Browser(), "google", ""), 409, "email_not_verified")
+		}
+		x.ReasonAudited("google", "email_not_verified")
+		x.Clock.Advance(61 * time.Second)
+		apitest.Eventually(t, "the events name each person, or say that they do not", func() bool {
+			events := x.OperatorEvents("oauth.failed")
+			text := fmt.Sprint(events)
+			return len(events) <= 2 && strings.Count(text, "@example.com") >= min(people, 10) && strings.Contains(text, "and more") == more
+		})
+	}
 }
 
 // TestOAuth_EmailVerified: providers say in different ways, or not at all, that they have verified an address.
