@@ -12,7 +12,8 @@ export const narrow = { width: 360, height: 740 };
 
 const assertNone = (what, found) => assert.deepEqual(found, [], `${what}: ${found.join('\n')}`);
 
-export const launch = () => chromium.launch({
+export const launch = (options = {}) => chromium.launch({
+  ...options,
   executablePath: process.env.CHROMIUM ?? execSync('command -v chromium', { encoding: 'utf8' }).trim(),
   args: ['--disable-gpu', '--disable-quic', '--no-proxy-server'],
 });

@@ -148,6 +148,21 @@ const app = component(() => {
   return now.signed_in ? frame({}) : door(signIn(now));
 });
 
+/** Reports whether the session in which the page was drawn still lasts. */
+async function sessionLasts() {
+  const before = session.get();
+  if (!isOperator()) await api('get', '/api/v1/auth/me', {}).send();
+  const now = await admin('GET /console/session').send();
+  return now.signed_in && now.csrf_token === before?.csrf_token;
+}
+
+// "Back" can restore the page as it was, also after a sign-out. Always reloading it would lose a draft.
+addEventListener('pagehide', ({ persisted }) => persisted && document.documentElement.style.setProperty('visibility', 'hidden'));
+addEventListener('pageshow', async ({ persisted }) => {
+  if (!persisted) return;
+  if (await sessionLasts().catch(() => false)) document.documentElement.style.removeProperty('visibility');
+  else location.reload();
+});
 // A link that is pasted into an open console does not load the page again.
 addEventListener('hashchange', async () => (await redeemLink()) && reload());
 addEventListener('hashchange', takeMailedLink);
