@@ -132,8 +132,17 @@ export async function startSite() {
   const settings = readFileSync(join(example, 'node.toml'), 'utf8')
     .replace(/:(\d{4})\b/g, (shown, /** @type {keyof actual} */ number) => (number in actual ? `:${actual[number]}` : shown))
     .replace(/"(\w+\.secret)"/g, `"${example}/$1"`);
+  /** @type {import('node:http').ServerResponse[]} */
+  const streams = [];
+  const events = await listen(createServer((_, response) => {
+    streams.push(response);
+    response.writeHead(200, { 'Content-Type': 'text/event-stream' }).write('data: news\n\n');
+  }));
+  const eventsRoute = `[[routes]]\nname = "events"\npath = "/events"\nupstream = "http://127.0.0.1:${events}"\ncookies = true
+cors = { origins = ["http://app.notes.localhost:${withCookies.page}"], credentials = true }
+rules = [{ methods = ["GET"], scopes = ["notes:read"] }]`;
   const config = join(dir, 'node.toml');
-  writeFileSync(config, `${settings}\n[oauth.providers.company]\nissuer = "${issuer}"\nclient_id = "sluice"\nclient_secret = "secret"\n`);
+  writeFileSync(config, `${settings}\n${eventsRoute}\n[oauth.providers.company]\nissuer = "${issuer}"\nclient_id = "sluice"\nclient_secret = "secret"\n`);
   const variables = httpPorts.map((http, i) => ({
     SLUICE_NAME: `node${i + 1}`,
     SLUICE_DATA_DIR: join(dir, `data${i + 1}`),
@@ -156,6 +165,8 @@ export async function startSite() {
     nodes: httpPorts.map((http) => `http://127.0.0.1:${http}`),
     cookiePage: `http://app.notes.localhost:${withCookies.page}/`,
     tokenPage: `http://app.elsewhere.localhost:${withTokens.page}/`,
+    /** The responses of the route /events. */
+    streams,
     /** Waits for a line about a webhook's event. */
     printed: withCookies.printed,
     /** Runs an operator's command, and returns its output. @param {string} line words without quotes */

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import express from 'express';
@@ -142,6 +143,53 @@ await task("use a cookie session at one's own API (a detour: the API is on Sluic
   await ada.submit('Add', { Note: 'trim the wicks' });
   assert.deepEqual(await ada.entries('notes'), ['trim the wicks']);
   assert.equal((await ada.fetch(`${site.sluice}/notes`, { method: 'DELETE', credentials: 'include' })).status, 403);
+});
+
+await task('reopen a stream after the token has expired, until the session ends', async () => {
+  const follow = /```js\n(.*?)```/s.exec(readFileSync(join(import.meta.dirname, '../../../protect/gateway.md'), 'utf8'))?.[1];
+  const reader = await signedIn(site.cookiePage, 'ada');
+  await reader.page.evaluate(`import('/session.js').then(({ refresh, isSignedIn }) => {
+    ${follow}
+    Object.assign(window, { isSignedIn, messages: 0 });
+    follow('${site.sluice}/events', () => messages++);
+  })`);
+  await reader.page.waitForFunction('messages === 1');
+  await reader.page.context().clearCookies({ name: 'sluice' });
+  site.streams[0].end();
+  await reader.page.waitForFunction('messages === 2');
+  await (await reader.openTab(site.cookiePage)).submit('Sign out');
+  await reader.page.waitForFunction('!isSignedIn()');
+  assert.equal(site.streams.length, 2);
+  await reader.page.context().close();
+});
+
+await task('leave a suspended team', async () => {
+  for (const [i, url] of [site.cookiePage, site.tokenPage].entries()) {
+    const visitor = await signedIn(url, 'dan@example.com');
+    await visitor.submit('Create a team', { Name: `Doomed${i}` });
+    await site.operate(`org disable Doomed${i} --yes`);
+    await until('the suspension', () => visitor.reload().then(() => false, () => true));
+    await visitor.press('organizations', 'dan', 'Open');
+    await visitor.sees('Notes of dan');
+    await visitor.page.context().close();
+  }
+});
+
+await task('show no notes when "Back" restores the page after a sign-out', async () => {
+  for (const url of [site.cookiePage, site.tokenPage]) {
+    const visitor = await signedIn(url, 'ada');
+    /** Playwright turns the browser's cache of pages off, so this sends its events. @param {string} type */
+    const send = (type) => visitor.page.evaluate((type) => dispatchEvent(new PageTransitionEvent(type, { persisted: true })), type);
+    for (const signsOut of [false, true]) {
+      await send('pagehide');
+      assert(await visitor.page.locator('#signed-in').isHidden());
+      if (signsOut) await (await visitor.openTab(url)).submit('Sign out');
+      await send('pageshow');
+      await visitor.settled();
+      assert.equal(await visitor.page.locator('#signed-in').isHidden(), signsOut);
+    }
+    await visitor.page.context().close();
+  }
 });
 
 await task('refresh in two tabs at the same moment', async () => {

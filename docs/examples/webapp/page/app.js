@@ -143,17 +143,20 @@ function list(id, entries, describe) {
 /** Draws the first page of each list. @param {string} next the id of the session's organization */
 async function drawLists(next) {
   const members = `/organizations/${next}/members`;
+  // The teams come first. If this one is suspended, the other calls fail, and the user must still be able to open another.
+  /** @type {Schemas['OrganizationList']} */
+  const organizations = await call('GET', '/organizations');
+  list('#organizations', organizations.data, ({ id, name }) => [name, { Open: () => refresh(id) }]);
   /** @type {{role: string, notes: string[]}} */
   const { role, notes } = await call('GET', notesOf(next));
-  /** @type {Promise<[Schemas['OrganizationList'], Schemas['InvitationList'], Schemas['MemberList'], Schemas['SessionList'], Schemas['IdentityList']]>} */
+  /** @type {Promise<[Schemas['InvitationList'], Schemas['MemberList'], Schemas['SessionList'], Schemas['IdentityList']]>} */
   const lists = Promise.all([
-    call('GET', '/organizations'),
     call('GET', '/auth/me/invitations'),
     call('GET', members),
     call('GET', '/auth/sessions'),
     call('GET', '/auth/identities'),
   ]);
-  const [organizations, invitations, people, sessions, identities] = await lists;
+  const [invitations, people, sessions, identities] = await lists;
   const manages = ['owner', 'admin'].includes(role);
   /** @type {Schemas['Invitation'][]} */
   const sent = manages ? (await call('GET', `/organizations/${next}/invitations?include_ended=true`)).data : [];
@@ -163,7 +166,6 @@ async function drawLists(next) {
   organization = next; // not earlier, because the user can click while the previous heading is still shown
   element('#organization').textContent = `Notes of ${organizations.data.find(({ id }) => id === organization)?.name}, as ${role}`;
   list('#notes', notes, (note) => [note]);
-  list('#organizations', organizations.data, ({ id, name }) => [name, { Open: () => refresh(id) }]);
   element('#invited').textContent = invitations.data.length
     ? 'Check who has sent the invitation before you accept it.'
     : `No invitation is open for your address. You are a member of: ${organizations.data.map(({ name }) => name).join(', ')}. ` +
@@ -217,4 +219,10 @@ for (const form of document.forms) {
   });
 }
 addEventListener('hashchange', () => run(arrive)); // a mail's link may open in this tab
+// "Back" can restore the page as it was, also after a sign-out. So it hides the user's data until it has checked the session.
+addEventListener('pagehide', () => {
+  element('#signed-in').hidden = true;
+  element('[role=status]').textContent = '';
+});
+addEventListener('pageshow', ({ persisted }) => persisted && run(refresh));
 run(arrive);
