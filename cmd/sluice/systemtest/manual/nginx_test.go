@@ -16,6 +16,7 @@ func TestManual_NginxIncludesAreComplete(t *testing.T) {
 	t.Parallel()
 	const prefix = "deploy/forward-auth/nginx"
 	includes := harness.RepositoryFile(t, prefix+"-server.conf") + harness.RepositoryFile(t, prefix+"-location.conf")
+	includes = strings.ReplaceAll(includes, "$sluice_named;", "$sluice_site;") // they first translate the names that a server can have
 	directives := regexp.MustCompile(`(?:auth_request_set |add_header |proxy_set_header X-|set \$sluice_grpc|return \d).*;`)
 	for _, directive := range directives.FindAllString(harness.RepositoryFile(t, prefix+".conf"), -1) {
 		if !strings.Contains(includes, directive) {

@@ -26,9 +26,11 @@ import (
 var allSlips = flag.Bool("all-slips", false, "misspell every word of the shipped files; takes some minutes")
 
 // slipRoutes let anybody read /open, except on one host. A forged Authorization is ignored there, and must not arrive.
+// The route www belongs to another application, which the proxies do not serve.
 const slipRoutes = `SLUICE_ROUTES=[
 	{ name = "app", path = "/", upstream = %[1]q, rules = [{ methods = ["*"] }] },
 	{ name = "open", path = "/open", upstream = %[1]q, credentials = ["x-api-key"], forward_token = true, rules = [{ methods = ["GET"], anonymous = true }, { methods = ["*"] }] },
+	{ name = "www", host = "www.example", path = "/", upstream = "http://127.0.0.1:1", rules = [{ methods = ["*"], anonymous = true }] },
 	{ name = "private", host = "private.example", path = "/", upstream = %[1]q, rules = [{ methods = ["*"] }] }]`
 
 // keyless returns requests that need a key and have none. Some claim to be a request that needs none.
@@ -42,6 +44,7 @@ func keyless() []harness.Request {
 		list = append(list,
 			harness.Request{Method: "GET", Path: "/orders" + query, Header: claims},
 			harness.Request{Method: "POST", Path: "/open" + query, Header: claims},
+			harness.Request{Method: "DELETE", Path: "/orders" + query, Header: map[string]string{"Host": "www.example", "X-Forwarded-Site": "www.example"}},
 			harness.Request{Method: "GET", Path: "/open" + query, Header: map[string]string{"Host": "private.example", "X-Forwarded-Host": "localhost"}})
 	}
 	for _, name := range []string{"X-HTTP-Method-Override", "X-HTTP-Method", "X-Method-Override"} {
