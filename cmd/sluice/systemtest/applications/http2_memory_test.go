@@ -28,19 +28,18 @@ type stalling struct {
 	fields  []string
 	body    int  // bytes of each request, as far as the connection's window allows
 	blocked bool // a download fills the socket first, so that no reset can leave
+	// most replaces the usual bound on the node's growth.
+	most int64
 }
 
-// unboundedCommit is 0.13.0, whose connections have small windows, and no bound on an address's backlog.
-const unboundedCommit = "aaeb611c"
-
 // TestHTTP2_MemoryOfOneAddress_Long measures how far the resident memory of a node grows. Set SYSTEMTEST_BINARY to measure another version.
-// A node that is short of processor time holds more requests at once. So beyond 512 MiB, the bound is what 0.13.0 takes on the same machine.
+// bounds.md states both bounds.
 func TestHTTP2_MemoryOfOneAddress_Long(t *testing.T) {
 	longtest.Skip(t)
 	if runtime.GOOS != "linux" {
 		t.Skip("needs /proc")
 	}
-	const window, most = 512 << 10, 512 << 20
+	const window, usual = 512 << 10, 512 << 20
 	forbidden := []string{"connection", "close"}
 	cookies := func(n int) []string { return slices.Repeat([]string{"cookie", "a=" + strings.Repeat("x", 3000)}, n) }
 	for name, load := range map[string]stalling{
@@ -50,20 +49,15 @@ func TestHTTP2_MemoryOfOneAddress_Long(t *testing.T) {
 		"a public route":      {path: "/page/stalled", body: window},
 		"30 kB of cookies":    {path: "/orders", fields: slices.Concat(forbidden, cookies(10))},
 		"63 kB of cookies":    {path: "/orders", fields: cookies(21)},
-		"900 short headers":   {path: "/orders", fields: slices.Repeat([]string{"a", "b"}, 900)},
+		"900 short headers":   {path: "/orders", fields: slices.Repeat([]string{"a", "b"}, 900), most: 1 << 30}, // they are valid, and wait for the processor
 		"1,800 short headers": {path: "/orders", fields: slices.Repeat([]string{"a", "b"}, 1800)},
 	} {
 		for _, connections := range []int{1, 20, 1024} {
 			t.Run(fmt.Sprint(name, "/", connections), func(t *testing.T) {
 				grown := load.measure(t, harness.Binary(), connections)
 				t.Logf("the node has grown by %s", harness.Mebibytes(grown))
-				if grown <= most {
-					return
-				}
-				before := load.measure(t, harness.BinaryOf(t, unboundedCommit), connections)
-				t.Logf("a node of 0.13.0 has grown by %s", harness.Mebibytes(before))
-				if grown > before {
-					t.Errorf("want at most %s, or as much as 0.13.0", harness.Mebibytes(most))
+				if most := cmp.Or(load.most, usual); grown > most {
+					t.Errorf("want at most %s", harness.Mebibytes(most))
 				}
 			})
 		}
