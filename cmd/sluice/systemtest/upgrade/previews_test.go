@@ -13,10 +13,13 @@ import (
 	"sluice/limiter/longtest"
 )
 
+// rowsCommit is 0.13.0, the release whose previews have rows in place of cards.
+const rowsCommit = "aaeb611c"
+
 // During an upgrade, the command of either release asks a node of the other.
 func TestUpgrade_PreviewsAcrossReleases_Long(t *testing.T) {
 	longtest.Skip(t)
-	before := previousBinary(t)
+	before := harness.BinaryOf(t, rowsCommit)
 	t.Parallel()
 	c := harness.Control{Cluster: harness.StartCluster(t, harness.Options{Binary: before}), T: t}
 	const guarded = "[[routes]]\nname = 'api'\npath = '/api'\nupstream = 'http://127.0.0.1:1'\nrules = [{ methods = ['*'] }]\n"
