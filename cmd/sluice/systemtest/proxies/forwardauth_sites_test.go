@@ -167,7 +167,7 @@ func (f hostsFront) wantHonestAPI(t *testing.T) {
 		harness.Eventually(t, harness.ReadyWithin, "a customer of "+host+" passes", func() error {
 			res, reached, err := f.send(t, hostsRequest{host: host, tlsName: apiHost, path: "/orders", key: f.Writer.Secret})
 			if !reached {
-				return fmt.Errorf("got %v, %v", res, err) //nolint:errorlint // err may be nil
+				return fmt.Errorf("got %v, %v", res, err)
 			}
 			return nil
 		})
