@@ -42,7 +42,7 @@ func (e *Edge) unavailable() bool {
 }
 
 // AwaitStart waits until the node begins to serve, for as long as a check may wait. If the node then refuses all requests, it returns
-// state.ErrUnavailable. It is for calls over gRPC, because a request over HTTP has waited before its handler runs.
+// state.ErrUnavailable. It is for calls over gRPC.
 func (e *Edge) AwaitStart() error {
 	if !e.hasStarted() {
 		e.room.AwaitStart(waiting.NewRequest(waiting.Brief, 0, "", nil), e.cfg.Started)
@@ -67,12 +67,22 @@ func (e *Edge) holdUntilStart(c *Call) error {
 	return err
 }
 
+// AwaitStart is [Edge.AwaitStart] for a handler that also runs in a server of [Edge.NewOpenServer], which holds no request by itself.
+func (c *Call) AwaitStart() error {
+	if c.edge.hasStarted() && !c.edge.unavailable() {
+		return nil
+	}
+	return c.awaitStart(KindCheck)
+}
+
 // awaitStart is [Edge.AwaitStart] for a request of the given kind, whose later waits get what is left of its bound. After a wait, it
 // reads the time and the settings again.
 func (c *Call) awaitStart(kind Kind) error {
 	e := c.edge
 	if !e.hasStarted() {
-		c.wait = c.newWaitAs(kind)
+		if c.wait == nil {
+			c.wait = c.newWaitAs(kind)
+		}
 		e.room.AwaitStart(c.wait, e.cfg.Started)
 		c.readClockAgain()
 	}

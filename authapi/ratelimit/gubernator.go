@@ -193,6 +193,8 @@ func (s *Service) getRateLimits(ctx context.Context, c *edge.Call, of policy.Ten
 		if err := s.edge.AwaitStart(); err != nil {
 			return nil, err
 		}
+	} else if err := c.AwaitStart(); err != nil {
+		return nil, err
 	}
 	b.reset(n)
 	out, list := &b.out, b.list
