@@ -14,11 +14,12 @@ type Unreached struct {
 	First   SubjectBucket // refuses first, at every route
 }
 
-// Unreached returns the limits that differ from before, and that another of the key's limits keeps it from reaching.
+// Unreached returns the limits that differ from before, and that another of the key's limits keeps it from reaching. It leaves out a
+// limit that only returns to its default, because the change has promised no number then.
 func (set *Set) Unreached(before, after Subject) (list []Unreached) {
 	for _, changed := range after.Buckets {
 		same := func(b SubjectBucket) bool { return b.Policy == changed.Policy && b.Rule == changed.Rule }
-		if !set.countsRequests(&changed) || slices.ContainsFunc(before.Buckets, same) {
+		if changed.Source == "" || !set.countsRequests(&changed) || slices.ContainsFunc(before.Buckets, same) {
 			continue
 		}
 		hides := func(b SubjectBucket) bool {

@@ -1,7 +1,6 @@
 package consequence
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -55,7 +54,7 @@ func (c *comparison) warnOfUnreached(id string, before, after policy.Subject) {
 			continue // as in an explanation, only operators see a limit that other organizations share
 		}
 		c.warn(id, "the limit of %s (%s) is never reached, because the policy %s allows only %s",
-			ruleText(u.Changed.Rule), cmp.Or(u.Changed.Source, u.Changed.Policy), u.First.Policy, ruleText(u.First.Rule))
+			ruleText(u.Changed.Rule), u.Changed.Source, u.First.Policy, ruleText(u.First.Rule))
 	}
 }
 
