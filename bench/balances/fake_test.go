@@ -125,7 +125,7 @@ func (f *fake) decide(r *http.Request) (status int, answer any) {
 		st.Remaining = f.left() - st.Held + f.by("adds up wrongly", 1)
 		return http.StatusOK, st
 	}
-	return http.StatusOK, object{"id": rand.Text(), "key": "key", "hold_id": "hold", "leader": true}
+	return http.StatusOK, object{"id": "bal_" + rand.Text(), "key": "key", "hold_id": "hold", "leader": true}
 }
 
 func (f *fake) spend(r *http.Request, streamed bool) (status int, answer any) {

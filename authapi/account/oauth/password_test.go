@@ -106,7 +106,7 @@ func TestResetPassword_TakesAway(t *testing.T) {
 	}
 	by := authapi.Operator{Address: "192.0.2.1"}
 	made, err := x.Server.SetOneTimePassword(t.Context(), by, p.Name)
-	if err != nil || len(made.Stays.Identities) != 1 || len(made.Stays.APIKeys) != 200 || !made.Stays.More {
+	if err != nil || len(made.Stays.Identities) != 1 || len(made.Stays.APIKeys) != 251 || made.Stays.More {
 		t.Fatalf("%d identities, %d keys, more %v; %v", len(made.Stays.Identities), len(made.Stays.APIKeys), made.Stays.More, err)
 	}
 	made, err = x.Server.ResetPassword(t.Context(), by, p.Name, authapi.Cleanup{Identities: true, APIKeys: true})
