@@ -77,10 +77,16 @@ func (c *issuerCluster) join(entries ...issuers.Entry) {
 	c.t.Helper()
 	i := c.Add()
 	c.Members[i].Config.Auth.Issuers = entries
+	c.awaitStart(c.Start(i))
+}
+
+// awaitStart returns when the node has been ready for the first time.
+func (c *issuerCluster) awaitStart(n *node.Node) {
+	c.t.Helper()
 	select {
-	case <-c.Start(i).Ready():
+	case <-n.Ready():
 	case <-time.After(nodetest.Timeout):
-		c.t.Fatal("the new node does not become ready")
+		c.t.Fatal("the node does not become ready")
 	}
 }
 
@@ -157,6 +163,7 @@ func TestIssuerKeys_DelayReadinessOnce_Long(t *testing.T) {
 		}
 		return names
 	}
+	c.awaitStart(c.Members[0].Node) // all checks pass a moment before the start is over
 	c.issuer.Hangs.Store(true)
 	c.apply(c.entry(""))
 	if got := failing(); got != nil {
