@@ -234,12 +234,17 @@ func (n *node) RoundTrip(r *http.Request) (*http.Response, error) {
 	case strings.HasPrefix(r.URL.Path, "/.well-known/"):
 		body, delay = fmt.Sprintf(`{"issuer":%q,"jwks_uri":"%s/found"}`, fleetIssuer, fleetIssuer), 0
 	}
-	select {
-	case <-r.Context().Done():
-		return nil, r.Context().Err()
-	case <-time.After(delay):
-		return &http.Response{StatusCode: status, Body: io.NopCloser(strings.NewReader(body))}, nil
+	// In a bubble, the race detector aborts if two goroutines fire timers that are already due (golang/go#78156).
+	if delay > 0 {
+		select {
+		case <-r.Context().Done():
+		case <-time.After(delay):
+		}
 	}
+	if err := r.Context().Err(); err != nil {
+		return nil, err
+	}
+	return &http.Response{StatusCode: status, Body: io.NopCloser(strings.NewReader(body))}, nil
 }
 
 // askPeers waits for a second if a member does not answer, as a node does.

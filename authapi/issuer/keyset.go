@@ -182,10 +182,10 @@ func (ks *keySet) demand(now time.Time) (asked, answered bool) {
 	return done != nil, (done == nil || ks.await(done, left)) && !ks.fetches.failing.Load()
 }
 
-// await reports whether done was closed in time. It does not wait if too many requests wait for this issuer already.
+// await reports whether done was closed in time. It does not wait if the time is up, or too many requests wait for this issuer already.
 func (ks *keySet) await(done <-chan struct{}, most time.Duration) bool {
 	defer ks.waiting.Add(-1)
-	if ks.waiting.Add(1) > maxWaiting {
+	if ks.waiting.Add(1) > maxWaiting || most <= 0 {
 		return false
 	}
 	select {
