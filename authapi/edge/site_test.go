@@ -5,11 +5,13 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/price"
 	"sluice/authapi/warning"
 )
 
@@ -233,4 +235,62 @@ func wantNoEvasion(t *testing.T, e *apitest.API, what string, hosts []string, pa
 		}
 	}
 	return evasions
+}
+
+// The hosts have random costs and prices under two quotas. At a site, a host must pass exactly if it pays each quota as much as the site's own.
+func TestSite_NoHostLowersAPrice(t *testing.T) {
+	t.Parallel()
+	const limit = 1000
+	hosts, names := []string{"a.example", "b.example", "c.example"}, []string{"calls", "pages"}
+	passed, refused := 0, 0
+	for seed := range uint64(20) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		var routes []authapi.Route
+		for _, host := range hosts {
+			cost := random.Int64N(4)
+			routes = append(routes, at(host, "/", []authapi.RouteRule{{Methods: []string{"*"}, Cost: cost, Free: cost == 0}}))
+		}
+		var policies []authapi.Policy
+		for _, name := range names {
+			p := apitest.PolicyBy(name, apitest.Monthly(limit), authapi.ByKey)
+			for _, i := range random.Perm(len(routes))[random.IntN(2):] {
+				p.Routes = append(p.Routes, routes[i].Name)
+				if random.IntN(3) == 0 {
+					p.Prices = append(p.Prices, price.Row{Routes: []string{routes[i].Name}, Cost: new(random.Int64N(4))})
+				}
+			}
+			policies = append(policies, p)
+		}
+		e := apitest.Start(t, func(c *authapi.Config) {
+			apitest.TrustLoopback(c)
+			c.Limit.APIKey, c.Limit.Policies, c.Routes = apitest.Rule(1e9), policies, routes
+		})
+		paid := map[[2]string]int{} // by host and quota
+		for _, host := range hosts {
+			for item := range strings.FieldsSeq(apitest.Left(t, askSite(e, host, host, "/", "X-API-Key", e.PutKey(nil)))) {
+				name, text, _ := strings.Cut(item, "=")
+				left, _ := strconv.Atoi(text)
+				paid[[2]string{host, name}] = limit - left
+			}
+		}
+		key := e.PutKey(nil)
+		for _, site := range hosts {
+			for _, host := range hosts {
+				want := 200
+				switch {
+				case slices.ContainsFunc(names, func(name string) bool { return paid[[2]string{host, name}] < paid[[2]string{site, name}] }):
+					want = 403
+					refused++
+				case host != site:
+					passed++
+				}
+				if got := askSite(e, site, host, "/", "X-API-Key", key); got.Status != want {
+					t.Errorf("seed %d: %s gets %d at %s, want %d; the hosts pay %v", seed, host, got.Status, site, want, paid)
+				}
+			}
+		}
+	}
+	if passed < 20 || refused < 20 {
+		t.Errorf("%d other hosts pay enough, and %d do not: want at least 20 of each", passed, refused)
+	}
 }

@@ -22,7 +22,7 @@ type Bypass struct {
 	Method string
 	// Wanted is the rule of the guarded route.
 	Wanted *route.Rule
-	// Policy is a quota or a balance that the request does not spend, if the guard is the payment.
+	// Policy is a quota or a balance that the request does not spend, if the guard is the payment. In a crossing, it may spend less.
 	Policy string
 }
 
@@ -55,6 +55,8 @@ type bypassSearch struct {
 	// admitted caches the callers that a rule admits.
 	admitted map[*route.Rule]*big.Int
 	scratch  big.Int
+	// ofSites means that the routes lead to two applications, so that only the same payment counts. See [bypassSearch.underpaid].
+	ofSites bool
 }
 
 type callerKind struct {
@@ -242,6 +244,9 @@ func (p *sellingPolicy) chargesAt(r *route.CompiledRoute) bool {
 func (s *bypassSearch) unpaid(reach *route.Reach, own, wanted *route.Rule, ownToll, wantedToll *toll) string {
 	if !charges(wanted, wantedToll) || reach.OpensOnPurpose(own) {
 		return ""
+	}
+	if s.ofSites {
+		return s.underpaid(reach, own, wanted, ownToll, wantedToll)
 	}
 	if own.Cost == 0 && reach.Decides(func(rule *route.Rule) bool { return rule.Cost == 0 }) {
 		return ""

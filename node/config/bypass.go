@@ -52,6 +52,10 @@ func (c *Config) crossingFindings() (found []Finding) {
 		if b.Route.Slot() == 0 {
 			passes = `because of routes_default = "allow"`
 		}
+		guard := guardText(&b)
+		if b.Guard == route.GuardPayment { // the request may pay a part
+			guard = "paying what " + b.Policy + " charges at " + guarded
+		}
 		atAnySite := "A file that still has * as its site does not protect " + guarded + "."
 		if b.RefusedAtAnySite() {
 			atAnySite = "A proxy that still has * as its site refuses such requests, even if it serves their host: name its site too."
@@ -59,7 +63,7 @@ func (c *Config) crossingFindings() (found []Finding) {
 		found = append(found, Finding{
 			Setting: routes.Key(b.Guarded.Index),
 			Cause: "If a forward-auth proxy serves " + guarded + ", a client can choose weaker rules with its Host header: " +
-				b.Method + " " + b.Host + b.Path + " passes " + passes + ", without " + guardText(&b) + ".",
+				b.Method + " " + b.Host + b.Path + " passes " + passes + ", without " + guard + ".",
 			Cure: "In that proxy's file, write " + site + " as the site, in sluice_site or X-Forwarded-Site. Aliases of that host need the same guards. " +
 				"Write $host there only if your application tells hosts apart. " + atAnySite + " See docs/protect/proxies.md#several-hosts.",
 			Subject: "crossing " + strconv.Quote(b.Route.Name) + " " + strconv.Quote(guarded),

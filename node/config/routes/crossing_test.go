@@ -22,7 +22,10 @@ func TestCrossings_ShowARequestAndTheCure(t *testing.T) {
 		}},
 		{name: "scopes", settings: routeList(api+staff, www+plain), want: []string{"without the scopes of api"}},
 		{name: "networks", settings: routeList(api+plain+office, www+plain), want: []string{"without the allowed_networks of api"}},
-		{name: "a quota", settings: routeList(api+plain, www+plain) + monthly("sold", "routes = ['api']"), want: []string{"without spending sold"}},
+		{name: "a quota", settings: routeList(api+plain, www+plain) + monthly("sold", "routes = ['api']"), want: []string{"without paying what sold charges at api"}},
+		{name: "a lower price", settings: routeList(api+plain, www+plain) + monthly("sold", "prices = [{ routes = ['api'], cost = 5 }]"), want: []string{
+			"GET b.example/ passes through www, without paying what sold charges at api",
+		}},
 		{name: "a narrower guard", settings: routeList(api+public, admin+onA+plain, www+public), proxy: true, want: []string{"GET b.example/admin passes"}},
 		{name: "a path that the site lacks", settings: routeList(admin+onA+plain, `name = "www", path = "/docs"`+onB+public), proxy: true, want: []string{"b.example/docs"}},
 		{name: "no route", settings: routeList(api + plain), allow: true, want: []string{`GET other.example/ passes because of routes_default = "allow"`, stops}},
@@ -33,6 +36,7 @@ func TestCrossings_ShowARequestAndTheCure(t *testing.T) {
 		{name: "one host", settings: routeList(api + plain)},
 		{name: "one public host", settings: routeList(api + public), allow: true},
 		{name: "equal hosts", settings: routeList(api+plain, www+plain, `path = "/docs"`+onA+public, `name = "b", path = "/docs"`+onB+public)},
+		{name: "equal prices", settings: routeList(api+plain, www+plain) + monthly("sold", "prices = [{ cost = 5 }]")},
 		{name: "bypasses", settings: routeList(api+plain, www+public+`, bypasses = ["api"]`)},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
