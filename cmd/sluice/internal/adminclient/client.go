@@ -278,6 +278,9 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 			c.Name, config.Default().Admin.Listen)
 	}
 	heed(resp.Header)
+	if mayChange(to, query) {
+		resp.Body = changeResponse{resp.Body}
+	}
 	if resp.StatusCode/100 == 2 {
 		if c.Public && !fromSluice(resp.Header) {
 			_ = resp.Body.Close()
@@ -329,8 +332,19 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 	return nil, problem
 }
 
-// errSent marks a change that got no response.
+// errSent marks a change that got no whole response.
 var errSent = errors.New("the request was sent, so it may still take effect")
+
+// changeResponse is the body of the response to a change. It adds errSent if the body breaks off.
+type changeResponse struct{ io.ReadCloser }
+
+func (r changeResponse) Read(p []byte) (int, error) {
+	n, err := r.ReadCloser.Read(p)
+	if err != nil && !errors.Is(err, io.EOF) {
+		err = fmt.Errorf("%w; %w", err, errSent)
+	}
+	return n, err
+}
 
 // MayHaveHappened reports whether err leaves the outcome of a change unknown. A problem has no field for that, so its words decide.
 func MayHaveHappened(err error) bool {

@@ -286,6 +286,22 @@ func (w *witness) running() map[string]string {
 	return seen
 }
 
+func TestCutResponse_SaysThatAChangeWasSent(t *testing.T) {
+	t.Parallel()
+	for _, status := range []int{http.StatusOK, http.StatusServiceUnavailable} {
+		address := clitest.Listener(t, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Length", "100")
+			w.WriteHeader(status)
+		})
+		for line, sent := range map[string]bool{"user disable ada": true, "user show ada": false} {
+			stderr, code := runTyping(t.Context(), address, line, nil)
+			if code != cli.ExitFailed || strings.Contains(stderr, "may still take effect") != sent {
+				t.Errorf("%s, after a %d: code %d, %q; want a failure, and a warning: %t", line, status, code, stderr, sent)
+			}
+		}
+	}
+}
+
 // A command that is interrupted cannot know what the node has done with its request, and says so.
 func TestInterrupt_SaysThatAChangeWasSent(t *testing.T) {
 	t.Parallel()
