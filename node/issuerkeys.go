@@ -3,12 +3,10 @@ package node
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"sluice/authapi/issuer"
 	"sluice/node/peer"
-	"sluice/node/problem"
 	"sluice/raftfsm/state"
 )
 
@@ -52,12 +50,11 @@ func (n *Node) awaitsKeys() bool {
 	return !n.keysAwaited.Load() && api != nil && api.IssuerKeys().Pending()
 }
 
-// servesButForKeys reports whether at most the keys of issuers keep the node from serving.
-func (n *Node) servesButForKeys() bool {
-	return !slices.ContainsFunc(n.checks(), func(c check) bool {
-		tolerated := c.Tolerated && n.cfg.ServesWithoutLeader()
-		return c.Err != nil && c.code != problem.Issuers && !tolerated
-	})
+// hasCurrentSettings reports whether a starting node has the settings under which it will serve. It may still lack its vote and its shares.
+func (n *Node) hasCurrentSettings() bool {
+	fresh := checkFresh(n.replica, &n.cfg.Auth)
+	caughtUp := fresh.Err == nil || (fresh.Tolerated && n.cfg.ServesWithoutLeader())
+	return caughtUp && n.settings.Health().Err == nil
 }
 
 // awaitIssuerKeys begins to share keys with the peers, and waits for those that the node lacks. It looks at each tick.

@@ -151,6 +151,32 @@ func TestIssuerKeys_OwnConfiguration_Long(t *testing.T) {
 	c.await("a removal that one node has missed", http.StatusUnauthorized)
 }
 
+// A proxy without health checks sends requests to a node that still waits for its vote.
+func TestIssuerKeys_NeedNoVote_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	c := &issuerCluster{t: t, issuer: issuertest.Start(t, issuertest.Okta)}
+	c.Cluster = nodetest.Start(t, 3, nodetest.WithConfig(func(n int, cfg *node.Config) {
+		nodetest.Generous(n, cfg)
+		cfg.Membership.StabilizationTime = node.Duration(time.Hour)
+	}))
+	c.apply(c.entry(""))
+	c.await("the first fetch", http.StatusOK)
+
+	c.issuer.Down.Store(true)
+	joining := c.Start(c.Add())
+	c.awaitWarning(`node4 has 1 key from node\d`)
+	// Without a share of the limit, the node cannot admit the token. But a proxy asks another node only after a 503.
+	if got, _, body := nodetest.Send(t, "GET", nodetest.PublicURL(c.Members[3])+"/api/v1/auth/verify", c.issuer.Token(nil), nil); got == http.StatusUnauthorized {
+		t.Errorf("the new node refuses a valid token: %s", body)
+	}
+	select {
+	case <-joining.Ready():
+		t.Error("the new node is ready, so it has not waited for its vote")
+	default:
+	}
+}
+
 func TestIssuerKeys_DelayReadinessOnce_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()

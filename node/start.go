@@ -58,7 +58,7 @@ import (
 //  5. Raft and the freshness probes. The node asks whether it is still a member. Then gossip, which uses Raft's members, and the
 //     leader's work.
 //  6. The limiter, once the replicated state has the key of the bucket hash.
-//  7. Once nothing else is missing, the node waits briefly for the keys of other issuers.
+//  7. Once it has the current settings, the node waits briefly for the keys of other issuers.
 //
 // Order of the stop (Drain, then Close):
 //
@@ -560,7 +560,7 @@ func (n *Node) watchReady() {
 	next := time.Now().Add(10 * time.Second)
 	for serving := false; ; {
 		err := n.healthError()
-		if !n.keysAwaited.Load() && (err == nil || n.servesButForKeys()) {
+		if !n.keysAwaited.Load() && (err == nil || n.hasCurrentSettings()) {
 			n.awaitIssuerKeys(tick.C)
 			continue
 		}
