@@ -98,6 +98,40 @@ func TestExact_FullSmallBurst(t *testing.T) {
 	}
 }
 
+// A restore or a changed rule pauses the auditor's count, and the loans of a client that changes nodes keep prolonging that pause.
+// The client must get its rate all the same.
+func TestExact_WholeRateAfterAChange(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(max(*SimSchedules/(25+100*Btoi(RaceEnabled)), 12)) {
+		rng := rand.New(rand.NewPCG(seed, 16))
+		rl := rule.Rule{Limit: oneOf[int64](rng, 60, 120, 600), Window: 60, Algorithm: rule.TokenBucket, Burst: 1 + int64(seed/2%3)}
+		c := exactCluster(seed, 3+2*rng.IntN(2), 0, rl)
+		c.route = oneOf(rng, "round robin", "random")
+		gap := 90_000 / rl.Limit // two thirds of the rate
+		refusals := func(count int) (refused int) {
+			for range count {
+				began := c.Now
+				refused += Btoi(!admitted(c.sendTo(c.nextNode())[0]))
+				c.pause(began + gap - c.Now)
+				c.Heartbeats()
+			}
+			return refused
+		}
+		refusals(3)
+		change := "a restore"
+		if seed%2 == 0 {
+			c.RestoreShares()
+		} else {
+			change = "a higher limit"
+			c.Do(Step{Op: opLimit, a: rl.Limit + 1, b: rl.Burst})
+		}
+		refusals(5)
+		if refused := refusals(20); refused > 0 || c.Failure != "" {
+			t.Errorf("seed %d (%v): %d of 20 requests are refused after %s. %s", seed, c, refused, change, c.Failure)
+		}
+	}
+}
+
 // remainingAfterRefusal lets a node borrow for the first limit of a request that the second limit then refuses. It returns the least
 // that a node reports for the first limit afterwards, of which 6 tokens are left.
 func remainingAfterRefusal(without rule.Heuristics) int64 {

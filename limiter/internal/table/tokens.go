@@ -30,7 +30,7 @@ type Tokens struct {
 	// Spent becomes true when tokens are spent or lent. It becomes false once the bucket is known to be full again, like a new
 	// one.
 	Spent bool
-	// SpentAt is the latest time at which tokens were spent or lent, or Highest fell, in monotonic nanoseconds. It is valid if
+	// SpentAt is the latest time at which tokens were spent or lent, the rule changed, or Highest fell, in monotonic nanoseconds. It is valid if
 	// Spent is true.
 	SpentAt int64
 	// SpentLimit is the limit that was in force at SpentAt.

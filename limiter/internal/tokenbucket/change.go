@@ -50,6 +50,7 @@ func (bs *Buckets) changeRule(b *table.Bucket, ps *roster.Phases, limit, burst, 
 		bs.lowerToUntouched(b, ps)
 	}
 	tk.Spilled = 0
+	tk.SpentAt = tk.At // The room may have grown, and must get no refill from before.
 	applyCap(tk, ownCap(b, ps.At(now), limit, burst)+Borrowed(tk))
 }
 

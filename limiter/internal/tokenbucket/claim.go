@@ -111,17 +111,16 @@ func (l *claimList) claimInterval(b *table.Bucket, r *roster.Version) int64 {
 }
 
 // freeRoom returns all the room that the share had at its last refill. Room grows only when tokens are spent or lent, when a
-// phase begins, or when the rule changes. After a change of the rule, tk.Inexact is true.
+// phase begins, or when the rule changes. A change of the rule moves tk.SpentAt. If nothing is spent, only tk.Inexact shows it.
 func freeRoom(tk *table.Tokens, ps *roster.Phases) room {
-	since := tk.At
-	if !tk.Inexact() {
-		grown := ps.List[len(ps.List)-1].Mono
-		if tk.Spent {
-			grown = max(grown, tk.SpentAt)
-		}
-		since = min(since, grown)
+	grown := ps.List[len(ps.List)-1].Mono
+	switch {
+	case tk.Spent: // Loans can prolong tk.Inexact without end, so it must not stop the claims of a bucket in use.
+		grown = max(grown, tk.SpentAt)
+	case tk.Inexact():
+		grown = tk.At
 	}
-	return room{until: tk.Filled + tk.Missing, since: since}
+	return room{until: tk.Filled + tk.Missing, since: min(tk.At, grown)}
 }
 
 // chooseRoom lets c name b's present room, if the peers can have spilled more for it than for the room that c names.
