@@ -61,12 +61,13 @@ func (r restorable) wantRestored(want bool) {
 	}
 }
 
-// hasParts reports whether a member's log has a part of a backup.
+// hasParts reports whether a member's log has a part of a backup after its first entry.
 func (r restorable) hasParts(member int) bool {
 	stored, _ := r.logs.Load(member)
 	log := stored.(node.LogStore)
+	first, _ := log.FirstIndex()
 	last, _ := log.LastIndex()
-	for entry := new(raft.Log); log.GetLog(last, entry) == nil; last-- {
+	for entry := new(raft.Log); last > first && log.GetLog(last, entry) == nil; last-- {
 		if hasCommand([]*raft.Log{entry}, state.TypeStatePart) {
 			return true
 		}
@@ -132,6 +133,22 @@ func TestRestore_LosesItsLeader_Long(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A leader that is cut off has more parts than the others. They free theirs, and it must still follow them without a restart.
+func TestRestore_FormerLeaderFollows_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	r := withBackup(startHooked(t, 3, state.Level), 600)
+	leader, _ := r.loseLeader(state.TypeStatePart, true, r.restore)
+	appendUncommitted(t, r.Members[leader], 1000)
+	r.Start((leader + 1) % 3)
+	r.Start((leader + 2) % 3)
+	r.Leader()
+	r.waitPartsFreed()
+	r.Start(leader)
+	r.WaitReady()
+	r.wantRestored(false)
 }
 
 func TestRestore_TellsOfARaisedLevel_Long(t *testing.T) {

@@ -45,25 +45,7 @@ func TestFollow_AfterLogOfItsOwn_Long(t *testing.T) {
 	}))
 	late := c.Followers()[0]
 	c.Stop(late)
-	log, err := logstore.Open(logstore.Config{Path: filepath.Join(c.Members[late].Dir, "raft", "log.db"), Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	last, err := log.LastIndex()
-	if err != nil {
-		t.Fatal(err)
-	}
-	var end raft.Log
-	if err := log.GetLog(last, &end); err != nil {
-		t.Fatal(err)
-	}
-	own := make([]*raft.Log, 20_000) // what a leader cut off had written and never committed
-	for i := range own {
-		own[i] = &raft.Log{Index: last + 1 + uint64(i), Term: end.Term, Type: raft.LogNoop}
-	}
-	if err := errors.Join(log.StoreLogs(own), log.Close()); err != nil {
-		t.Fatal(err)
-	}
+	appendUncommitted(t, c.Members[late], 20_000)
 	// The others lead in a later term, and drop the entries from before.
 	c.Stop(c.Leader())
 	for i, m := range c.Members {
@@ -210,5 +192,29 @@ func TestFollow_SoonAfterAnOutage_Long(t *testing.T) {
 	nodetest.WaitCaughtUp(t, n, leader)
 	if took := time.Since(started); took > 6*time.Second {
 		t.Errorf("the follower caught up %v after its start, want at most 6s", took)
+	}
+}
+
+// appendUncommitted extends the log of a stopped member, as if it had written these entries as a leader that was cut off.
+func appendUncommitted(t *testing.T, m *nodetest.Member, count int) {
+	t.Helper()
+	log, err := logstore.Open(logstore.Config{Path: filepath.Join(m.Dir, "raft", "log.db"), Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	last, err := log.LastIndex()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var end raft.Log
+	if err := log.GetLog(last, &end); err != nil {
+		t.Fatal(err)
+	}
+	own := make([]*raft.Log, count)
+	for i := range own {
+		own[i] = &raft.Log{Index: last + 1 + uint64(i), Term: end.Term, Type: raft.LogNoop}
+	}
+	if err := errors.Join(log.StoreLogs(own), log.Close()); err != nil {
+		t.Fatal(err)
 	}
 }

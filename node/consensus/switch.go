@@ -219,10 +219,11 @@ func (p *spentParts) note(entry *raft.Log) {
 	}
 }
 
-// freeParts takes a snapshot and drops the log up to the last spent part, if the log still has that.
+// freeParts takes a snapshot and drops the log before the last spent part. That part stays, because a leader that was cut off has
+// further parts after it. Without a common entry it would get a snapshot, and end with errLogSuperseded.
 func (r *Raft) freeParts() error {
 	last := r.parts.last.Load()
-	if first, err := r.store.FirstIndex(); err != nil || first == 0 || first > last {
+	if first, err := r.store.FirstIndex(); err != nil || first == 0 || first >= last {
 		return err
 	}
 	if r.SnapshotIndex() <= last {
@@ -230,7 +231,7 @@ func (r *Raft) freeParts() error {
 			return fmt.Errorf("take a snapshot: %w", err)
 		}
 	}
-	return r.store.DeleteRange(0, last)
+	return r.store.DeleteRange(0, last-1)
 }
 
 // leadingParts returns one call for each of the parts with which an append begins. Raft reads hundreds of entries for an append. If
