@@ -58,9 +58,22 @@ func (c *comparison) warnOfUnreached(id string, before, after policy.Subject) {
 	}
 }
 
-// warnOfOwnLimits names those of the keys whose own limits take the place of a new plan's, or refuse before it. follows reports whether
-// the change has given a key that plan.
-func (c *comparison) warnOfOwnLimits(id string, org *state.Organization, keys []state.APIKey, follows func(*state.APIKey) bool) {
+// newBasicLimit returns "plan" or "override" if that gives keys another basic limit, and otherwise "".
+func (c *comparison) newBasicLimit(before, after state.OwnerTerms) string {
+	const basic = "api_key"
+	was, had := before.Overrides.Limit(basic, c.now.UnixMilli())
+	switch is, has := after.Overrides.Limit(basic, c.now.UnixMilli()); {
+	case after.Plan != before.Plan:
+		return "plan"
+	case has && (!had || is != was):
+		return "override"
+	}
+	return ""
+}
+
+// warnOfOwnLimits names those of the keys whose own limits take the place of a new basic limit, or refuse before it. source is the
+// result of newBasicLimit. follows reports whether the change concerns a key.
+func (c *comparison) warnOfOwnLimits(id, source string, org *state.Organization, keys []state.APIKey, follows func(*state.APIKey) bool) {
 	var kept []string
 	states := organization.NewKeyStates(c.from, c.now)
 	for i := range keys {
@@ -78,7 +91,7 @@ func (c *comparison) warnOfOwnLimits(id string, org *state.Organization, keys []
 		}
 	}
 	if kept != nil {
-		c.warn(id, "these keys keep their own limits, which do not follow the plan: %s; `sluice key set-limit KEY --none` removes such a limit", named(kept))
+		c.warn(id, "these keys keep their own limits, which do not follow the %s: %s; `sluice key set-limit KEY --none` removes such a limit", source, named(kept))
 	}
 }
 

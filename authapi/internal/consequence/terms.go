@@ -122,6 +122,15 @@ func (c *comparison) compareOwners(org *state.Organization, id string, old, chan
 	}
 	was, is := policy.Account{Organization: org, Owner: old}, policy.Account{Organization: org, Owner: changed}
 	c.compareTerms(id, id, was, is)
+	source := c.newBasicLimit(before, after)
+	if source == "" {
+		return
+	}
+	var keys []state.APIKey
+	if index, ok := c.from.(cluster.OwnerIndex); ok {
+		keys, _ = index.KeysOfOwner(org.ID, id, "", maxReviewed)
+	}
+	c.warnOfOwnLimits(id, source, org, keys, func(*state.APIKey) bool { return true })
 	if after.Plan == before.Plan {
 		return
 	}
@@ -130,19 +139,15 @@ func (c *comparison) compareOwners(org *state.Organization, id string, old, chan
 	}
 	r := c.risks()
 	r.Add(id, policy.UncountedWarning(c.set, policy.OwnersKeys, was, is))
-	if index, ok := c.from.(cluster.OwnerIndex); ok {
-		keys, _ := index.KeysOfOwner(org.ID, id, "", maxReviewed)
-		c.warnOfOwnLimits(id, org, keys, func(*state.APIKey) bool { return true })
-		states, working := organization.NewKeyStates(c.from, c.now), 0
-		for i := range keys {
-			r.AddKey(keys[i].ID, &keys[i])
-			if working < 2 && c.works(states, &keys[i]) {
-				working++
-			}
+	states, working := organization.NewKeyStates(c.from, c.now), 0
+	for i := range keys {
+		r.AddKey(keys[i].ID, &keys[i])
+		if working < 2 && c.works(states, &keys[i]) {
+			working++
 		}
-		if working == 2 {
-			r.Add(id, policy.UnsharedPlanWarning(c.set, after.Plan, policy.ByOwner))
-		}
+	}
+	if working == 2 {
+		r.Add(id, policy.UnsharedPlanWarning(c.set, after.Plan, policy.ByOwner))
 	}
 	c.warnOfRoutes(r)
 }
@@ -198,10 +203,13 @@ func (c *comparison) ofOrganization(id string) func() {
 			c.warnOfKeptKeys(before, after)
 		}
 		c.compareTerms(nameOf(after), "", policy.Account{Organization: before}, policy.Account{Organization: after})
-		if after.Plan != before.Plan {
-			r := c.risks()
+		r := c.risks()
+		was, is := state.OwnerTerms{Plan: before.Plan, Overrides: before.Overrides}, state.OwnerTerms{Plan: after.Plan, Overrides: after.Overrides}
+		if source := c.newBasicLimit(was, is); source != "" {
 			keys, _ := c.from.Keys(after.ID, "", maxReviewed)
-			c.warnOfOwnLimits(nameOf(after), after, keys, func(k *state.APIKey) bool { return k.Owner == "" || r.hasNoPlan(after, k.Owner) })
+			c.warnOfOwnLimits(nameOf(after), source, after, keys, func(k *state.APIKey) bool { return k.Owner == "" || r.hasNoPlan(after, k.Owner) })
+		}
+		if after.Plan != before.Plan {
 			r.addPlan(before, after)
 			if !after.Seller { // a seller's keys belong to many customers
 				r.Add(after.ID, policy.UnsharedPlanWarning(c.set, after.Plan, policy.ByOrganization))

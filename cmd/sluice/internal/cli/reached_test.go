@@ -45,6 +45,9 @@ func TestLimitChanges_SayWhatHolds(t *testing.T) {
 		{"", "", "key set-limit KEY --limit 15 --window day", "", 15},
 		{"", "key set-limit KEY --limit 30 --window 1h", "owner set ORG acme --plan large", "keep their own limits", 30},
 		{"", "key set-limit KEY --limit 30 --window 1h", "org set-plan ORG large", "keep their own limits", 30},
+		{"", "key set-limit KEY --limit 30 --window 1h", "owner set ORG acme --override api_key=2", "keep their own limits", 30},
+		{"", "key set-limit KEY --limit 30 --window 1h", "org set-overrides ORG api_key=2", "keep their own limits", 30},
+		{"", "", "owner set ORG acme --override api_key=2", "", 2},
 	} {
 		settings := strings.ReplaceAll(reachedSettings, "UPSTREAM", n.upstream)
 		if tt.policy != "" {
