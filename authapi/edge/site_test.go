@@ -91,6 +91,10 @@ func TestSite_ComparesTheHostWithTheSite(t *testing.T) {
 		{"a health check by address", false, []authapi.Route{at(api, "/", anyKey), at("", "/up", anybody)}, []ask{
 			{api, "10.0.0.7", "/up", 200, ""}, {"*", "10.0.0.7", "/up", 200, ""}, {"", "10.0.0.7", "/up", 200, ""},
 		}},
+		{"a public path of one host", false, []authapi.Route{at("", "/", anyKey), at(www, "/blog", anybody)}, []ask{
+			{api, www, "/blog", refused, ""}, {"*", www, "/blog", refused, ""}, {www, www, "/blog", 200, ""}, {api, www, "/a", 401, ""},
+			{"", www, "/blog", 200, "check_without_site"},
+		}},
 		{"routes_default allows", true, []authapi.Route{at(api, "/v1", anyKey), at(api, "/docs", anybody)}, []ask{
 			{api, "10.0.0.7", "/v1", refused, ""}, {"*", "10.0.0.7", "/v1", refused, ""}, {api, "10.0.0.7", "/V1", refused, ""}, {api, "10.0.0.7", "/up", 200, ""},
 			{api, "10.0.0.7", "/docs", refused, ""}, {"*", "10.0.0.7", "/docs", 200, ""}, {"", "10.0.0.7", "/v1", 200, "check_without_site 127.0.0.1 (for api.example.com)"},
@@ -169,8 +173,11 @@ func TestSite_NoHostEvadesAGuard(t *testing.T) {
 		credits := apitest.Balance("credits", authapi.ByKey)
 		credits.Routes = []string{"paid.example/"}
 		routes := []authapi.Route{at("paid.example", "/paid", anyKey, func(r *authapi.Route) { r.Name = "paid.example/" })}
-		for _, host := range hosts {
+		for _, host := range [][]string{hosts, {"a.example", "b.example", ""}}[seed/2%2] {
 			for _, path := range paths {
+				if host == "" && path != "/" {
+					continue // by design, these are open to a health check by address
+				}
 				r := at(host, path, [][]authapi.RouteRule{anybody, anybody, anyKey, writersKey}[random.IntN(4)])
 				switch random.IntN(10) {
 				case 0, 1, 2, 3:
@@ -246,7 +253,7 @@ func TestSite_NoHostLowersAPrice(t *testing.T) {
 	for seed := range uint64(20) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		var routes []authapi.Route
-		for _, host := range hosts {
+		for _, host := range [][]string{hosts, {"a.example", "b.example", ""}}[seed%2] {
 			cost := random.Int64N(4)
 			routes = append(routes, at(host, "/", []authapi.RouteRule{{Methods: []string{"*"}, Cost: cost, Free: cost == 0}}))
 		}

@@ -8,7 +8,7 @@ import (
 )
 
 // This file finds the crossings: requests whose host selects a route that lacks a guard of another application's route. The search in
-// reach.go leaves such pairs alone, but a forward-auth proxy can send the requests of both to one application. site.go uses the result.
+// reach.go leaves most such pairs alone, but a forward-auth proxy can send the requests of both to one application. site.go uses the result.
 
 // CompareSites returns the comparison of the routes by their hosts, or nil if no route has one. open is as in [Request], and payment
 // as in [Matcher.Reaches]. lacks reports whether the route of a Reach lacks any guard. A route with the slot 0 stands for none.
@@ -137,7 +137,7 @@ func (c *siteSearch) lacksGuard(r, g *searched) bool {
 	return lacks
 }
 
-// apart reports whether [Matcher.Reaches] takes two routes for two applications, and r does not bypass g on purpose.
+// apart reports whether two routes may lead to two applications, and r does not bypass g on purpose.
 func apart(r, g *searched) bool {
 	for own := r.CompiledRoute; own != nil; own = own.Parent {
 		if g.descendsFrom(own.bypasses) {
@@ -145,7 +145,9 @@ func apart(r, g *searched) bool {
 		}
 	}
 	if r.mounts == nil || g.mounts == nil {
-		return disjointHosts(r, g)
+		// Only the proxy knows. But a narrower route for all other hosts is meant for this application, as for a health check by address.
+		narrower := r.shape.within(g.shape, folds(r, g)) && !g.shape.within(r.shape, folds(r, g))
+		return !narrower || !r.serves(g.sampleHost)
 	}
 	for _, own := range r.mounts {
 		for _, guarded := range g.mounts {

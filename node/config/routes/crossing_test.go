@@ -28,6 +28,7 @@ func TestCrossings_ShowARequestAndTheCure(t *testing.T) {
 		}},
 		{name: "a narrower guard", settings: routeList(api+public, admin+onA+plain, www+public), proxy: true, want: []string{"GET b.example/admin passes"}},
 		{name: "a path that the site lacks", settings: routeList(admin+onA+plain, `name = "www", path = "/docs"`+onB+public), proxy: true, want: []string{"b.example/docs"}},
+		{name: "a public path of one host", settings: routeList(`name = "api", path = "/"`+plain, `name = "www", path = "/docs"`+onB+public), want: []string{"b.example/docs"}},
 		{name: "no route", settings: routeList(api + plain), allow: true, want: []string{`GET other.example/ passes because of routes_default = "allow"`, stops}},
 		{name: "a public route without a host", settings: routeList(api+plain+toOther, app+public), proxy: true, want: []string{"GET other.example/ passes through app", open}},
 		{name: "a guarded route without a host", settings: routeList(app+plain, www+public+toOther), proxy: true, want: []string{"write its host as the site", stops}},
