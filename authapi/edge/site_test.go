@@ -95,6 +95,9 @@ func TestSite_ComparesTheHostWithTheSite(t *testing.T) {
 			{api, www, "/blog", refused, ""}, {"*", www, "/blog", refused, ""}, {www, www, "/blog", 200, ""}, {api, www, "/a", 401, ""},
 			{"", www, "/blog", 200, "check_without_site"},
 		}},
+		{"other paths for all hosts", false, []authapi.Route{at("", "/admin", writersKey), at(www, "/blog", anybody)}, []ask{
+			{"*", www, "/blog", 200, ""}, {"", www, "/blog", 200, ""}, {api, www, "/blog", 200, "site_without_route"},
+		}},
 		{"routes_default allows", true, []authapi.Route{at(api, "/v1", anyKey), at(api, "/docs", anybody)}, []ask{
 			{api, "10.0.0.7", "/v1", refused, ""}, {"*", "10.0.0.7", "/v1", refused, ""}, {api, "10.0.0.7", "/V1", refused, ""}, {api, "10.0.0.7", "/up", 200, ""},
 			{api, "10.0.0.7", "/docs", refused, ""}, {"*", "10.0.0.7", "/docs", 200, ""}, {"", "10.0.0.7", "/v1", 200, "check_without_site 127.0.0.1 (for api.example.com)"},

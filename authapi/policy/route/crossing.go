@@ -145,9 +145,7 @@ func apart(r, g *searched) bool {
 		}
 	}
 	if r.mounts == nil || g.mounts == nil {
-		// Only the proxy knows. But a narrower route for all other hosts is meant for this application, as for a health check by address.
-		narrower := r.shape.within(g.shape, folds(r, g)) && !g.shape.within(r.shape, folds(r, g))
-		return !narrower || !r.serves(g.sampleHost)
+		return disjointHosts(r, g) || contests(r, g)
 	}
 	for _, own := range r.mounts {
 		for _, guarded := range g.mounts {
@@ -158,6 +156,14 @@ func apart(r, g *searched) bool {
 		}
 	}
 	return true
+}
+
+// contests reports whether r takes paths of g, if one of the two serves the other's host. Routes with separate paths complete one site.
+// So does a narrower route for all other hosts, such as that for a health check by address.
+func contests(r, g *searched) bool {
+	fold := folds(r, g)
+	narrower := r.shape.within(g.shape, fold) && !g.shape.within(r.shape, fold)
+	return r.shape.overlaps(g.shape, fold) && (!narrower || !r.serves(g.sampleHost))
 }
 
 // descendsFrom reports whether the route or one of its ancestors has one of the names.
