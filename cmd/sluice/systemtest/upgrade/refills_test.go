@@ -97,7 +97,19 @@ func (s *refillShop) skipTo(at time.Time, balance string) {
 			if err != nil || res.Status != http.StatusOK || reset < at.Unix()-1 {
 				return fmt.Errorf("got %v with the reset %d, %v", res, reset, err)
 			}
-			return nil
+			// The reset has the limiter's clock. Balances use the cluster's time, which follows a jump later.
+			var b struct {
+				Grants []struct {
+					ExpiresAt *time.Time `json:"expires_at"`
+				}
+			}
+			err = json.Unmarshal(res.Body, &b)
+			for _, grant := range b.Grants {
+				if grant.ExpiresAt != nil && !grant.ExpiresAt.After(at) {
+					return fmt.Errorf("the balance still has a grant that expires at %v", grant.ExpiresAt)
+				}
+			}
+			return err
 		})
 	}
 }
