@@ -26,7 +26,7 @@ func (c *Config) bypassFindings() (found []Finding) {
 		found = append(found, Finding{
 			Setting: routes.Key(b.Route.Index),
 			Cause:   b.Method + " " + b.Host + b.Path + " reaches your application through " + through + ", without " + guardText(&b) + ".",
-			Cure:    c.bypassCure(&b) + " If " + bypassExcuse(b.Way) + ", write bypasses = [" + strconv.Quote(guarded) + "] in " + through + ".",
+			Cure:    c.bypassCure(&b) + hostCure(&b) + " If " + bypassExcuse(b.Way) + ", write bypasses = [" + strconv.Quote(guarded) + "] in " + through + ".",
 			Refused: true,
 			Subject: "bypass " + strconv.Quote(through) + " " + strconv.Quote(guarded) + " " + string(b.Guard),
 		})
@@ -112,6 +112,19 @@ func (c *Config) bypassCure(b *policy.Bypass) string {
 		return "Remove " + guarded + "'s host."
 	}
 	return "Add a copy of " + guarded + " with host = " + strconv.Quote(b.Route.Host()) + "."
+}
+
+// hostCure returns a further sentence if the way exists only because one route also serves the other's host. Users with two applications
+// would otherwise write bypasses, and the site of a forward-auth proxy would then no longer protect the guarded route.
+func hostCure(b *policy.Bypass) string {
+	if b.Route.Host() == b.Guarded.Host() || b.Route.SharesUpstream(b.Guarded) {
+		return ""
+	}
+	broader := b.Guarded
+	if b.Way == route.WayOtherHost {
+		broader = b.Route
+	}
+	return " If they are two applications, give " + broader.Name + " its own host."
 }
 
 // guardedRule returns the guarded route's rule for a method. If that route refuses the method, it returns its first rule, and false.
@@ -209,7 +222,7 @@ func (c *Config) repeatCure(b *policy.Bypass) string {
 // bypassExcuse returns the condition under which a way is harmless.
 func bypassExcuse(way route.Way) string {
 	if way == route.WayOtherHost || way == route.WayHostWins {
-		return "your application tells hosts apart"
+		return "your application itself tells hosts apart"
 	}
 	return "that is intended"
 }

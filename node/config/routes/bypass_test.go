@@ -176,15 +176,42 @@ func TestBypass_Messages(t *testing.T) {
 	node := editionNode(t)
 	for text, want := range map[string]string{
 		routeList(app+plain, admin+staff+onA): `GET other.example/admin reaches your application through app, without the scopes of admin. ` +
-			`Remove admin's host. If your application tells hosts apart, write bypasses = ["admin"] in app.`,
+			`Remove admin's host. If your application itself tells hosts apart, write bypasses = ["admin"] in app.`,
 		routeList(app+plain+onA, admin+plain+office): `GET a.example/admin reaches your application through app, without the allowed_networks of admin. ` +
-			`Add a copy of admin with host = "a.example". If your application tells hosts apart, write bypasses = ["admin"] in app.`,
+			`Add a copy of admin with host = "a.example". If your application itself tells hosts apart, write bypasses = ["admin"] in app.`,
 		routeList(admin+plain, export+plain) + monthly("q", "routes = ['admin']"): `GET /admin/export reaches your application through export, ` +
 			`without spending q, which pays for admin. Write parent = "admin" in export, and leave out what it should take from admin. ` +
 			`If that is intended, write bypasses = ["admin"] in export.`,
 	} {
 		if got := bypasses(applied(t, node, text)); len(got) != 1 || got[0].String() != want {
 			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+// bypasses would end such a finding too, but a forward-auth proxy's site then stops protecting the guarded route.
+func TestBypass_AdviceForTwoApplications(t *testing.T) {
+	t.Parallel()
+	node := editionNode(t)
+	for _, tt := range []struct{ name, broad, narrow string }{
+		{"the weaker route has the host", `path = "/"` + staff, `path = "/"` + public},
+		{"the guarded route has the host", `path = "/"` + public, `path = "/"` + staff},
+		{"the guarded route is narrower", `path = "/"` + plain, `path = "/admin"` + staff},
+		{"the weaker route is narrower", `path = "/"` + staff, `path = "/blog"` + plain},
+		{"only one has an upstream", `path = "/"` + staff, `path = "/"` + public + toApp},
+		{"each has its own upstream", `path = "/"` + staff + toOther, `path = "/blog"` + plain + toApp},
+	} {
+		with := func(host string) *config.LiveSettings {
+			return applied(t, node, routeList(`name = "broad", `+tt.broad+host, `name = "narrow", `+tt.narrow+onA))
+		}
+		for _, host := range []string{"", `, host = "*.example"`} {
+			got := bypasses(with(host))
+			if len(got) == 0 || !strings.Contains(got[0].Cure, "If they are two applications, give broad its own host.") {
+				t.Errorf("%s%s: got %q, want the advice to give broad a host", tt.name, host, got)
+			}
+		}
+		if got := bypasses(with(onB)); len(got) != 0 {
+			t.Errorf("%s: after the advice, got %q", tt.name, got)
 		}
 	}
 }
