@@ -164,6 +164,7 @@ func (r *CompiledRoute) ofAnySite() bool {
 
 // SiteMismatch returns the 403 for a request whose host would evade a route of the proxy's site.
 func SiteMismatch(evaded *CompiledRoute) *web.Problem {
-	return Unclear("site_mismatch", "this host has weaker rules than the site that the proxy serves; if the proxy should serve this host, "+
-		"name it in the proxy's file, with sluice_site or X-Forwarded-Site").CausedBy(evaded.Setting("host", evaded.host))
+	return Unclear("site_mismatch", "this host has weaker rules than the site that the proxy serves; in the proxy's file, give each application its own site, "+
+		"and write that application's host in sluice_site or X-Forwarded-Site; an alias or a health check needs a route with the same guards, "+
+		"never another name for the site").CausedBy(evaded.Setting("host", evaded.host))
 }
