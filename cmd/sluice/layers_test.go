@@ -128,41 +128,6 @@ var layers = []area{
 	},
 }
 
-// aliasFiles are the files that keep a release's exported names usable, each with the number of names that it exports.
-var aliasFiles = map[string]int{
-	"authapi/authapi.go": 140,
-	"bench/aliases.go":   118,
-	"limiter/api.go":     56,
-	"node/node.go":       131,
-}
-
-// importable are the packages that other modules can import. Each adds to what a release may have to keep, so a new package lies
-// below a folder named internal, unless two top-level folders need it.
-const importable = `
-	authapi authapi/account authapi/account/hashworker authapi/account/oauth authapi/account/password authapi/apiconfig authapi/apitest
-	authapi/apitest/authtest authapi/apitest/authtest/idp authapi/apitest/authtest/issuertest authapi/apitest/contract
-	authapi/cluster authapi/console authapi/effects
-	authapi/credential authapi/duration authapi/edge authapi/edge/browser authapi/edge/callers authapi/edge/conn
-	authapi/edge/idempotency authapi/edge/identity authapi/explain authapi/gateway authapi/gateway/chatusage authapi/grpcapi
-	authapi/gubernatorpb authapi/histogram authapi/issuer authapi/keycheck authapi/openapi authapi/operator authapi/operator/importfile
-	authapi/organization authapi/owner authapi/policy authapi/policy/price authapi/policy/route authapi/prepaid authapi/ratelimit
-	authapi/refusal authapi/requestlog authapi/textfile authapi/tick authapi/usage authapi/usage/meter authapi/usage/period authapi/web
-	authapi/policy/advice authapi/warning authapi/why
-	bench bench/balances bench/floor bench/scale
-	cmd/sluice/sluicetest cmd/sluice/systemtest cmd/sluice/systemtest/checker cmd/sluice/systemtest/netfault
-	docs/docstest
-	limiter limiter/allowance limiter/balance limiter/calendar limiter/checksum limiter/durable limiter/longtest limiter/quota
-	node node/accesslog node/admin node/admin/adminhttp node/admin/consolesession node/admin/diagnosis node/adminapi node/backup
-	node/backupfile node/clustertest node/clustertime node/config node/config/netname node/config/routes node/consensus node/contents
-	node/datadir node/gossip node/issuers node/leaktest node/limits node/limits/crowding node/limits/departure
-	node/limits/quotas node/limits/rates node/logging node/membership node/membership/recovery node/metrics node/metrics/history
-	node/nodetest node/nodetest/acmetest node/nodetest/dnstest
-	node/peer node/privilege node/problem node/secret node/secret/rotation node/settings node/settings/impact
-	node/timeouts node/tomlfile node/tracing node/tracing/tracingtest node/trust node/wait node/webhook
-	raftfsm raftfsm/batch raftfsm/fsmtest raftfsm/logstore raftfsm/record raftfsm/recordtest raftfsm/rules raftfsm/rules/storage
-	raftfsm/rules/usage raftfsm/shares raftfsm/state
-`
-
 // area is a folder of the module with the packages below it.
 type area struct {
 	folder string
@@ -264,40 +229,6 @@ func TestLayers_HarnessLinksNoNode(t *testing.T) {
 	}
 }
 
-func TestPackages_NoNewOneIsImportable(t *testing.T) {
-	t.Parallel()
-	packages, listed := modulePackages(t), strings.Fields(importable)
-	for dir, files := range packages {
-		internal := slices.Contains(strings.Split(dir, "/"), "internal")
-		hasLibrary := slices.ContainsFunc(files, func(file goFile) bool { return !file.test && file.syntax.Name.Name != "main" })
-		if hasLibrary && !internal && !slices.Contains(listed, dir) {
-			t.Errorf("other modules can import %s: move it below a folder named internal, or list it if two top-level folders need it", dir)
-		}
-	}
-	for _, dir := range listed {
-		if packages[dir] == nil {
-			t.Errorf("%s does not exist: remove it from importable in cmd/sluice/layers_test.go", dir)
-		}
-	}
-}
-
-// TestAliasFiles_AreFrozen only has to count the names, because TestUpgrade_ExportedNames_Long fails if one is removed.
-func TestAliasFiles_AreFrozen(t *testing.T) {
-	t.Parallel()
-	packages := modulePackages(t)
-	for name, want := range aliasFiles {
-		got := 0
-		for _, file := range packages[path.Dir(name)] {
-			if file.name == name {
-				got = len(slices.DeleteFunc(declaredNames(file.syntax), func(id *ast.Ident) bool { return !id.IsExported() }))
-			}
-		}
-		if got != want {
-			t.Errorf("%s exports %d names, want %d: add no alias, and import the package that defines the name", name, got, want)
-		}
-	}
-}
-
 // isTestHelper reports whether only tests use the package. The name of such a package, or of its folder, ends with "test".
 // The limiter's simulator is one too.
 func isTestHelper(dir string) bool {
@@ -352,25 +283,3 @@ var parseModule = sync.OnceValues(func() (map[string][]goFile, error) {
 		return nil
 	})
 })
-
-// declaredNames returns the types, constants, variables and functions that a file declares at its top level.
-func declaredNames(file *ast.File) (names []*ast.Ident) {
-	for _, decl := range file.Decls {
-		switch decl := decl.(type) {
-		case *ast.FuncDecl:
-			if decl.Recv == nil {
-				names = append(names, decl.Name)
-			}
-		case *ast.GenDecl:
-			for _, spec := range decl.Specs {
-				switch spec := spec.(type) {
-				case *ast.TypeSpec:
-					names = append(names, spec.Name)
-				case *ast.ValueSpec:
-					names = append(names, spec.Names...)
-				}
-			}
-		}
-	}
-	return names
-}

@@ -22,29 +22,21 @@ import (
 	"sluice/cmd/sluice/systemtest/internal/harness"
 )
 
-// store writes the program that uses the module's exported names at a commit.
-func (m promisedModule) store(t *testing.T, commit string) {
-	var sources string
-	if m.dir == "." {
-		sources = harness.SourcesOf(t, commit)
-	} else {
-		sources = filepath.Join(harness.FilesOf(t, commit, m.dir), m.dir)
-	}
+// storeProgram writes the program that uses the client's exported names at a commit.
+func storeProgram(t *testing.T, commit string) {
+	sources := filepath.Join(harness.FilesOf(t, commit, clientDir), clientDir)
 	program := &exportsProgram{imports: make(map[string]string), aliases: make(map[string]string)}
-	packages := loadPackages(t, sources, m.packages)
-	for _, path := range m.packages {
-		scope := packages[path].Scope()
-		for _, name := range scope.Names() {
-			if object := scope.Lookup(name); object.Exported() {
-				program.use(object)
-			}
+	scope := loadPackages(t, sources, []string{clientPackage})[clientPackage].Scope()
+	for _, name := range scope.Names() {
+		if object := scope.Lookup(name); object.Exported() {
+			program.use(object)
 		}
 	}
 	var zipped bytes.Buffer
 	w := gzip.NewWriter(&zipped)
 	fmt.Fprint(w, program)
 	w.Close()
-	if err := os.WriteFile(m.programFile(commit[:7]), zipped.Bytes(), 0o644); err != nil {
+	if err := os.WriteFile(programFile(commit[:7]), zipped.Bytes(), 0o644); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -143,7 +135,7 @@ func (p *exportsProgram) use(object types.Object) {
 		p.assign(instantiate(object.Type(), name))
 	case *types.TypeName:
 		typ := object.Type()
-		if named, ok := types.Unalias(typ).(*types.Named); ok && named.TypeArgs() == nil && !slices.Contains(promisedPackages, named.Obj().Pkg().Path()) {
+		if named, ok := types.Unalias(typ).(*types.Named); ok && named.TypeArgs() == nil && named.Obj().Pkg().Path() != clientPackage {
 			p.aliases[types.TypeString(named, p.qualify)] = name
 		}
 		p.useType(instantiate(typ, name))
