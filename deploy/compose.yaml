@@ -35,10 +35,10 @@ x-node: &node
     start_period: 2m
 
 services:
-  # Writes node.toml and the two secrets at the first start. An existing node.toml stays as it is, with or without an edition.
+  # Writes node.toml and the two secrets at the first start. An existing node.toml stays as it is.
   init:
     <<: *sluice
-    command: [init, --if-missing, --edition, "2027"]
+    command: [init, --if-missing]
     network_mode: none
     volumes: ["config:/var/lib/sluice"]
 

@@ -123,7 +123,7 @@ func TestStatus_NamesTheLossOfAllRoutes(t *testing.T) {
 	for version, step := range []struct{ text, want string }{
 		{none, ""}, {some, ""}, {none, "routes_gone"}, {none + "[limits.api_key]\nlimit = 7", "routes_gone"}, {some, ""},
 	} {
-		nodetest.Exchange(t, "PUT", nodetest.AdminURL(m)+"/settings", "", node.SettingsPut{Text: &step.text, ExpectedVersion: new(uint64(version))}, nil, 200)
+		nodetest.Exchange(t, "PUT", nodetest.AdminURL(m)+"/settings", "", node.SettingsPut{Text: &step.text, ExpectedVersion: new(uint64(version)), Prune: true}, nil, 200)
 		wantOutage(t, m, step.want, "`sluice settings rollback 2`")
 	}
 }

@@ -39,7 +39,7 @@ func newCustomer(t *testing.T, nodes int, changes ...func(*node.Config)) *custom
 			change(cfg)
 		}
 	}))}
-	c.user = nodetest.SignUp(t, c.Members[0], "seller")
+	c.user = nodetest.SignUpSeller(t, c.Members[0], "seller")
 	nodetest.Exchange(t, "POST", nodetest.PublicURL(c.Members[0])+"/api/v1/api-keys", c.user.Token,
 		map[string]any{"name": "k", "organization_id": c.user.Org, "scopes": []string{"events:read"}, "owner": "cus_1"}, &c.key, 201)
 	return c

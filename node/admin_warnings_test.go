@@ -91,7 +91,7 @@ func startWarnedNode(t *testing.T, trusted ...string) *warnedNode {
 
 func (n *warnedNode) apply(after uint64, text string) {
 	n.t.Helper()
-	nodetest.Exchange(n.t, "PUT", nodetest.AdminURL(n.Member)+"/settings", "", node.SettingsPut{Text: &text, ExpectedVersion: &after}, nil, 200)
+	nodetest.Exchange(n.t, "PUT", nodetest.AdminURL(n.Member)+"/settings", "", node.SettingsPut{Text: &text, ExpectedVersion: &after, Prune: true}, nil, 200)
 }
 
 // write sends bytes on a connection that stays open until the test ends, and returns the response's status line.

@@ -214,7 +214,7 @@ func (n *Node) hello(caller string) peer.Hello {
 		Doubt:    checkDoubt(n.doubt()).Degraded,
 		Settings: n.settings.Version(), Level: n.opts.level, Sealing: n.rotation.Sealing(),
 		Storage: n.disks.ReportedLevel(), Process: n.process, Caller: known, Room: n.disks.LargestSnapshot(), Diverged: n.replica.Diverged(),
-		ListsOnlyItself: n.membership.ListsOnlyItself(), AwaitsAnswers: n.awaitsAnswers(), Edition: n.cfg.Edition,
+		ListsOnlyItself: n.membership.ListsOnlyItself(), AwaitsAnswers: n.awaitsAnswers(), Edition: peer.Edition,
 	}
 	reply.Problems = n.problems()
 	reply.CallerApplied = n.gossip.AppliedBy(caller)

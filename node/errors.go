@@ -23,7 +23,7 @@ var (
 func NeedsOperator(err error) bool {
 	for _, final := range []error{
 		ErrNotDataDir, ErrLogLost, ErrFormationChanged, ErrOtherKey, ErrRemoved, ErrLeft, ErrTwin, ErrSuperseded, ErrRecovering, ErrWeakSecret,
-		raftfsm.ErrSchema, raftfsm.ErrDamaged, logstore.ErrCorrupt, datadir.ErrDamaged, limiter.ErrDamaged, membership.ErrEdition,
+		raftfsm.ErrSchema, raftfsm.ErrDamaged, logstore.ErrCorrupt, datadir.ErrDamaged, limiter.ErrDamaged,
 	} {
 		if errors.Is(err, final) {
 			return true

@@ -151,9 +151,9 @@ func sampled(t *testing.T, c *config.Config) *effects.Settings {
 	return settings
 }
 
-// generate returns the first valid settings of a seed. Every other seed has the edition.
+// generate returns the first valid settings of a seed.
 func generate(t *testing.T, seed uint64) (d *dice, own *config.Config, settings *effects.Settings) {
-	own = load(t, []string{"", edition}[seed%2]+generatedOwn, "")
+	own = load(t, generatedOwn, "")
 	for attempt := uint64(0); settings == nil; attempt++ {
 		d = newDice(seed<<16 + attempt)
 		settings = valid(t, own, d.settings())
@@ -221,7 +221,7 @@ func TestCells_OfTheManualAgreeWithAServer_Long(t *testing.T) {
 			if !strings.Contains(text, `name = "app"`) {
 				text += app + "credentials = ['x-api-key', 'scheme:Bearer']"
 			}
-			cellsAgree(t, sampled(t, load(t, edition+text, ""))) // only the node's own file can name secrets
+			cellsAgree(t, sampled(t, load(t, text, ""))) // only the node's own file can name secrets
 		})
 	}
 }

@@ -54,7 +54,6 @@ func compare(tb testing.TB, before, after *config.Config) []effects.Effect {
 }
 
 const (
-	edition  = "edition = 2027\n"
 	open     = "auth.registration = 'open'\n"
 	upstream = "upstream = 'http://app'\n"
 	anybody  = "rules = [{ methods = ['*'] }]\n"
@@ -89,7 +88,7 @@ func chatPrices(input int) string {
 		fmt.Sprintf("cost_per_million = [%d, 2000000, -900000]\n", input)
 }
 
-// change is a change of the live settings on a node with the edition.
+// change is a change of the live settings.
 type change struct {
 	before, after string
 	want          []string // for each, a row has all of its parts between "…", in their order
@@ -130,7 +129,7 @@ func run(t *testing.T, cases map[string]change) {
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			before, after := load(t, edition, c.before), load(t, edition, c.after)
+			before, after := load(t, "", c.before), load(t, "", c.after)
 			rows := compare(t, before, after)
 			c.check(t, rows)
 			if !slices.IsSortedFunc(rows, func(a, b effects.Effect) int { return slices.Index(kinds, a.Kind) - slices.Index(kinds, b.Kind) }) {
@@ -252,19 +251,6 @@ func TestCompare_MistakesShow(t *testing.T) {
 			want: []string{"opens LETS ANYBODY IN: GET at m…600 requests a minute"}, absent: "10 requests",
 		},
 	})
-}
-
-func TestCompare_TheEdition(t *testing.T) {
-	t.Parallel()
-	const own = "auth.forwarded_metadata = ['tier']\n"
-	text := app + child("/v1/responses", "exact = true\n"+post) +
-		strings.Replace(tokens, "'owner'", "'organization'", 1) + "cost_fields = ['usage.total_tokens|response.usage.total_tokens']"
-	c := change{want: []string{
-		"closes costs more: POST at r (/v1/responses) | pays, credits, streamed responses of 10 events without usage: now 4,000 (was: 20)",
-		"owner, for ordinary accounts: now the organization (was: none)",
-		"key's metadata, for ordinary accounts' keys: now not passed on (was: passed on)",
-	}}
-	c.check(t, compare(t, load(t, own, text), load(t, edition+own, text)))
 }
 
 func TestCompare_PathsThatChangeTheirRoute(t *testing.T) {
@@ -545,7 +531,7 @@ func TestTable(t *testing.T) {
 		route("staff", "/staff", upstream+"allowed_networks = ['10.0.0.0/8']\n"+scoped("staff:use")),
 	}
 	const head, policy = "plans.pro.limit = 600\n", credits + "routes = ['api']\n"
-	got := lines(compare(t, nil, load(t, edition, head+routes[0]+routes[1]+policy)))
+	got := lines(compare(t, nil, load(t, "", head+routes[0]+routes[1]+policy)))
 	const visitors = "10 requests a minute for each address (shared by routes without an anonymous_limit)"
 	const free = "nothing, because no quota or balance counts the request"
 	const api, writes, staff = "admits api  /api | ", ", methods other than GET", "admits staff  /staff | "
@@ -574,7 +560,7 @@ func TestTable(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
-	if diff := cmp.Diff(got, lines(compare(t, nil, load(t, edition, head+routes[1]+routes[0]+policy)))); diff != "" {
+	if diff := cmp.Diff(got, lines(compare(t, nil, load(t, "", head+routes[1]+routes[0]+policy)))); diff != "" {
 		t.Errorf("the order of the routes changes the table:\n%s", diff)
 	}
 }
@@ -591,12 +577,12 @@ func largeFile(n int) string {
 
 func BenchmarkCompare(b *testing.B) {
 	text := largeFile(200)
-	before := load(b, edition, text)
+	before := load(b, "", text)
 	for name, changed := range map[string]string{
 		"one_route":  strings.Replace(text, "'things:write'", "'things:read'", 1),
 		"all_routes": strings.Replace(text, "limit = 1000", "limit = 2000", 1),
 	} {
-		after := load(b, edition, changed)
+		after := load(b, "", changed)
 		b.Run("routes=200/change="+name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
@@ -625,7 +611,7 @@ func TestCompare_WithoutTimeTheChangedRoutesComeFirst(t *testing.T) {
 	t.Parallel()
 	text := largeFile(10)
 	last := strings.LastIndex(text, "'things:write'")
-	before, after := load(t, edition, text), load(t, edition, text[:last]+strings.Replace(text[last:], "write", "read", 1))
+	before, after := load(t, "", text), load(t, "", text[:last]+strings.Replace(text[last:], "write", "read", 1))
 	const plenty = 1 << 30
 	whole := &endsAfter{t.Context(), plenty}
 	want, _ := config.Effects(whole, before, after)

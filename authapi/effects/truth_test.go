@@ -40,7 +40,7 @@ func TestCompare_NoOpeningIsDropped(t *testing.T) {
 func TestTable_SaysThatAccountsPassAGuard(t *testing.T) {
 	t.Parallel()
 	c := change{want: []string{"admits r  /refunds | who, ordinary accounts: existing ones get in"}, absent: "app  / | who, ordinary"}
-	c.check(t, compare(t, nil, load(t, edition, "scopes.self_service = ['orders:*']\n"+app+child("/refunds", scoped("orders:refund")))))
+	c.check(t, compare(t, nil, load(t, "", "scopes.self_service = ['orders:*']\n"+app+child("/refunds", scoped("orders:refund")))))
 }
 
 func TestCompare_Money(t *testing.T) {

@@ -237,20 +237,11 @@ func (p *Policy) usageNote(r *route.Route, prices *price.List) string {
 	if r.IncludeUsage || r.IncludeUsageByPath || !prices.AllFields.HasFields() || PaidRule(p, r, http.MethodPost) < 0 {
 		return ""
 	}
-	isChat := route.EndsInCompletions([]byte(r.PathPrefix))
-	var cure string
-	switch {
-	case isChat && r.Exact:
-		cure = "set include_usage = true in the route"
-	case isChat:
-		cure = "set exact = true and include_usage = true in the route"
-	case !r.Exact && price.ReadsUsage(prices.AllFields): // include_usage would edit the bodies of all paths below the route
-		cure = "replace the route with one for each path that you sell, with exact = true, and set include_usage = true in those for chat. " +
-			"With edition = 2027, Sluice asks by itself at paths that end in /completions, unless the route sets include_usage"
-	default:
+	mayServeChat := route.EndsInCompletions([]byte(r.PathPrefix)) || (!r.Exact && price.ReadsUsage(prices.AllFields))
+	if !mayServeChat {
 		return ""
 	}
-	return fmt.Sprintf("chat streams at the route %s state no cost unless the client asks for their usage: %s", RouteName(r), cure)
+	return fmt.Sprintf("chat streams at the route %s state no cost unless the client asks for their usage: remove include_usage = false from the route", RouteName(r))
 }
 
 // RulesOf returns a route's rules. A route without rules admits every method.

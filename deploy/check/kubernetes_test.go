@@ -256,9 +256,6 @@ func TestChart_Manual(t *testing.T) {
 	if err != nil || !bytes.Contains(out, []byte("REGISTRY/sluice:VERSION")) || !bytes.Contains(out, []byte("SLUICE_API_HOSTS")) {
 		t.Errorf("%v\n%s", err, out)
 	}
-	if !bytes.Contains(out, []byte("edition = 2027")) {
-		t.Errorf("the manual's values set no edition:\n%s", out)
-	}
 }
 
 func TestChart_RefusesWhatIsGivenTwice(t *testing.T) {
@@ -334,10 +331,7 @@ func TestChart_Values(t *testing.T) {
 func TestChart_SafeValuesYieldToTheOperators(t *testing.T) {
 	const route = `routes = [{ path = '/', upstream = 'http://app' }]`
 	for _, tt := range []struct{ values, variable, want string }{
-		{`replicas=3`, "AUTH__REGISTRATION", "closed"},
-		{`config="[auth]\ninvitations = true"`, "AUTH__REGISTRATION", "closed"},
-		{`config="[auth]\nregistration = 'open'"`, "AUTH__REGISTRATION", ""},
-		{`env=[{"name":"SLUICE_AUTH__REGISTRATION","value":"open"}]`, "AUTH__REGISTRATION", "open"},
+		{`env=[{"name":"SLUICE_LEAVE_ON_STOP","value":"false"}]`, "LEAVE_ON_STOP", "false"},
 		{`replicas=3`, "LEAVE_ON_STOP", "true"},
 		{`config="leave_on_stop = false"`, "LEAVE_ON_STOP", ""},
 		{`replicas=3`, "RESTORE_SHARES_AFTER", "1m"},
@@ -355,32 +349,6 @@ func TestChart_SafeValuesYieldToTheOperators(t *testing.T) {
 		}
 		if got != tt.want {
 			t.Errorf("with %s, SLUICE_%s is %q, want %q", tt.values, tt.variable, got, tt.want)
-		}
-	}
-}
-
-func TestChart_NotesWarnOfPreflights(t *testing.T) {
-	for values, want := range map[string]bool{
-		`replicas=3`:                                                     true,
-		`config="[cors]\nmax_age = '1m'"`:                                true,
-		`config="cors.forward_preflights = false"`:                       false,
-		`config="[cors]\nforward_preflights = true"`:                     false,
-		`config="edition = 2027"`:                                        false,
-		`env=[{"name":"SLUICE_EDITION","value":2027}]`:                   false,
-		`env=[{"name":"SLUICE_CORS__FORWARD_PREFLIGHTS","value":false}]`: false,
-	} {
-		out, err := exec.Command("helm", "install", "sluice", "../helm", "--dry-run=client", "--set-json", values).CombinedOutput()
-		if err != nil {
-			t.Fatalf("with %s: %v\n%s", values, err, out)
-		}
-		if got := bytes.Contains(out, []byte("cors.forward_preflights is not set")); got != want {
-			t.Errorf("with %s, the notes warn: %v, want %v", values, got, want)
-		}
-		// The chart must not set the edition itself, because an upgrade would then change a running cluster.
-		given := strings.Contains(values, "2027")
-		manifests, notes, _ := strings.Cut(string(out), "NOTES:")
-		if strings.Contains(strings.ToLower(manifests), "edition") != given || strings.Contains(notes, "No edition is set") == given {
-			t.Errorf("with %s, want an edition: %v\n%s", values, given, out)
 		}
 	}
 }

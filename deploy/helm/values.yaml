@@ -19,11 +19,7 @@ publicURL: ""
 trustedProxies: []
 
 # Additional settings for node.toml. Use env for the tables http, peer, gossip and admin, which the chart writes.
-# Unless config or env says otherwise, the chart has the values of `sluice init`, such as auth.registration = "closed"
-# and restore_shares_after = "1m". The chart sets no edition and leaves cors.forward_preflights true, so that an upgrade changes nothing.
-# In a new installation, write the edition (docs/operate/edition.md):
-#   config: |
-#     edition = 2027
+# Unless config or env says otherwise, the chart has the values of `sluice init`, such as restore_shares_after = "1m".
 config: ""
 # Additional environment variables, such as { name: SLUICE_LOG__LEVEL, value: debug }.
 env: []

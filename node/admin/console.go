@@ -72,7 +72,7 @@ func (c consoleCalls) signedIn(s consolesession.Session, role adminapi.Role) adm
 	in := c.Settings.InForce()
 	return adminapi.ConsoleSession{Door: signedOut.Door, SignedIn: true, ConsoleOperator: &adminapi.ConsoleOperator{
 		Name: s.Name, Role: role.String(), ExpiresAt: time.Unix(s.Expires, 0).UTC(), Cluster: c.Cluster, Node: c.Node,
-		ScopeResources: in.OfferedResources(), SelfService: in.Scopes.SelfService,
+		ScopeResources: in.OfferedResources(), SelfService: &in.Scopes.SelfService,
 		Plans: append([]string{}, slices.Sorted(maps.Keys(in.Plans))...), PublicURL: c.PublicURL,
 	}}
 }

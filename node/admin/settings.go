@@ -76,7 +76,7 @@ func (a *Server) checkSettings(r *http.Request, in adminapi.SettingsCheck) (admi
 
 func (a *Server) previewSelfService(r *http.Request, in adminapi.SelfServiceQuestion) (adminapi.SelfServicePreview, error) {
 	if in.Scopes == nil {
-		return adminapi.SelfServicePreview{}, web.Invalid("scopes", "is required; [] stands for the default of the edition 2027")
+		return adminapi.SelfServicePreview{}, web.Invalid("scopes", "is required; [] is the default")
 	}
 	a.editor.CatchUp(r.Context())
 	notes, err := a.settings.PreviewSelfService(in.Scopes)

@@ -3,7 +3,6 @@ package adminapi
 import (
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"sluice/authapi/operator"
@@ -53,18 +52,9 @@ func (r *Restored) Warnings() (warnings []string) {
 
 // DifferingSettingsWarning says what the keys in [Restored.DifferingSettings] mean.
 func DifferingSettingsWarning(keys []string) string {
-	var parts []string
-	if others := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return key == "edition" }); len(others) > 0 {
-		parts = append(parts, "these settings had other values when the backup was made: "+strings.Join(others, ", ")+". "+
-			"A backup does not contain node.toml, so its keys may pass where they were refused, be refused where they passed, or lack their quotas. "+
-			"Unless you intend that, take these values from the old node.toml, and restart the nodes before they get requests")
-	}
-	if slices.Contains(keys, "edition") { // a backup with a later edition is refused
-		parts = append(parts, "the backup is from before this node's edition, and its live settings replace the present ones. What they leave out is closed: "+
-			"without scopes.self_service, customers who signed up get a 403 at routes with scopes. "+
-			"Keep the edition, and apply your present settings again after the restore. Before it, `sluice settings show` prints them")
-	}
-	return strings.Join(parts, ". Also, ")
+	return "these settings had other values when the backup was made: " + strings.Join(keys, ", ") + ". " +
+		"A backup does not contain node.toml, so its keys may pass where they were refused, be refused where they passed, or lack their quotas. " +
+		"Unless you intend that, take these values from the old node.toml, and restart the nodes before they get requests"
 }
 
 // RestoreLoss counts four kinds of changes that are newer than a backup. A restore undoes the other kinds too.

@@ -113,7 +113,7 @@ type NodeStatus struct {
 	// Level is the highest level that the member's release supports, null if it did not answer.
 	Level    *uint64  `json:"level"`
 	Problems []string `json:"problems"`
-	// Edition is the edition of the member's configuration. It is 0 if the member has none, or did not answer.
+	// Edition is 2027. It is 0 if the member did not answer, or runs 0.15.0 without that edition.
 	Edition int `json:"edition,omitempty"`
 	// Allowances is the number of quotas of which the member holds units. While it does not answer, those units are in doubt.
 	Allowances int64 `json:"allowances"`

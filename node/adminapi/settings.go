@@ -71,7 +71,7 @@ type SettingsPut struct {
 	Text            *string `json:"text"`
 	Source          string  `json:"source,omitempty"`
 	ExpectedVersion *uint64 `json:"expected_version"` // the newest that the caller knows of; 0 for none
-	// Prune agrees to SettingsPlan.Removed. A node with the edition requires it. Nodes up to 0.11.0 do not know it.
+	// Prune agrees to SettingsPlan.Removed. Nodes up to 0.11.0 do not know it.
 	Prune bool `json:"prune,omitempty"`
 }
 

@@ -241,9 +241,6 @@ func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options Res
 		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_backup",
 			"its secrets are sealed under a key that this node does not hold: put the secrets.key of the backup's cluster into secrets.previous_key_file on every node, reload them, and restore again")
 	}
-	if err := sv.checkEdition(header); err != nil {
-		return nil, err
-	}
 	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
 	progress("comparing the backup with the cluster")

@@ -76,17 +76,9 @@ type Header struct {
 
 // Settings identifies the settings that were in force, whether they were live or in the node's own configuration.
 type Settings struct {
-	Edition int `json:"edition,omitempty"` // 0 for none
+	Edition int `json:"edition,omitempty"` // for 0.15.0, which restores the backup only under the same defaults
 	// Digests has a digest for each section or setting that decides who passes, by its key. None depends on a secret.
 	Digests map[string]string `json:"digests"`
-}
-
-// Edition returns the edition of the node that wrote the backup, or 0 for none.
-func (h Header) Edition() int {
-	if h.Settings == nil {
-		return 0
-	}
-	return h.Settings.Edition
 }
 
 // Encrypted reports whether a key is needed to read the body.

@@ -137,13 +137,12 @@ func TestSelfService_OneQuotaAndOneInvoiceOnThreeNodes(t *testing.T) {
 	}
 }
 
-// The preview, an apply and set-seller name the same keys, periods and balances.
+// The preview and an apply name the scopes that keys and sessions lose. set-seller also names the periods and balances.
 func TestSelfService_LossesAreNamed(t *testing.T) {
 	t.Parallel()
 	m := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Generous)).Members[0]
 	version := put(t, m, 0, selfServiceShop).Version
-	u, seller := nodetest.SignUp(t, m, "cust"), nodetest.SignUp(t, m, "seller")
-	operatorsWarnings(t, m, "/organizations/"+seller.Org+"/seller", map[string]bool{"seller": true})
+	u, seller := nodetest.SignUpSeller(t, m, "cust"), nodetest.SignUpSeller(t, m, "seller")
 	var key createdKey
 	for _, who := range []nodetest.User{seller, u} {
 		operatorsWarnings(t, m, "/organizations/"+who.Org+"/plan", map[string]string{"plan": "hobby"})
@@ -152,15 +151,16 @@ func TestSelfService_LossesAreNamed(t *testing.T) {
 		checkStatus(t, m, "", key.Key)
 		waitForPeriods(t, m, who.Org, "acme 1")
 	}
-	wantLosses := func(what, got string) {
+	scopes := []string{"Sessions for " + u.Org + " lose the scopes of the route admin", u.Org + ": the key " + key.ID + " loses the scopes * at routes"}
+	owners := []string{
+		"one counter for all keys and sessions of each of these organizations: " + u.Org,
+		u.Org + `: the running period of monthly for the owner "acme" stops counting`,
+		u.Org + `: no request spends the balance credits of the owner "acme"`,
+		`counts for the owner "` + u.Org,
+	}
+	wantLosses := func(what, got string, losses []string) {
 		t.Helper()
-		for _, want := range []string{
-			"Sessions for " + u.Org + " lose the scopes of the route admin",
-			"one counter for all keys and sessions of each of these organizations: " + u.Org,
-			u.Org + `: the running period of monthly for the owner "acme" stops counting`,
-			u.Org + `: no request spends the balance credits of the owner "acme"`,
-			u.Org + ": the key " + key.ID + ` loses the scopes * at routes, and counts for the owner "` + u.Org,
-		} {
+		for _, want := range losses {
 			if at := strings.Index(got, want); at < 0 || !strings.Contains(got[:at], "sluice org set-seller") {
 				t.Errorf("%s: got\n%s\nwant the offer of set-seller, and then %q", what, got, want)
 			}
@@ -169,21 +169,25 @@ func TestSelfService_LossesAreNamed(t *testing.T) {
 			t.Errorf("%s names the seller: %s", what, got)
 		}
 	}
+	setSeller := func(on bool) string {
+		return operatorsWarnings(t, m, "/organizations/"+u.Org+"/seller", map[string]bool{"seller": on})
+	}
+	wantLosses("set-seller --off with all scopes", setSeller(false), owners)
 	var preview adminapi.SelfServicePreview
 	nodetest.Exchange(t, "POST", nodetest.AdminURL(m)+"/settings/self-service/preview", "", adminapi.SelfServiceQuestion{Scopes: []string{}}, &preview, 200)
-	wantLosses("the preview", strings.Join(preview.Notes, "\n"))
+	wantLosses("the preview", strings.Join(preview.Notes, "\n"), scopes)
 	if status := checkStatus(t, m, "?scope=admin:write", u.Token); status != 200 {
 		t.Errorf("after the preview: got %d, want no change", status)
 	}
-	wantLosses("an apply", strings.Join(put(t, m, version, selfServiceShop+"scopes.self_service = []").Notes, "\n"))
+	wantLosses("an apply", strings.Join(put(t, m, version, selfServiceShop+"scopes.self_service = []").Notes, "\n"), scopes)
 
 	checkStatus(t, m, "", key.Key)
-	waitForPeriods(t, m, u.Org, "acme 1", u.Org+" 1")
-	got := operatorsWarnings(t, m, "/organizations/"+u.Org+"/seller", map[string]bool{"seller": true})
+	waitForPeriods(t, m, u.Org, "acme 1", u.Org+" 2")
+	got := setSeller(true)
 	for _, want := range []string{"pass the scopes of the route admin, and can name any owner", `period of monthly for the owner "` + u.Org, `counts for the owner "acme"`} {
 		if !strings.Contains(got, want) {
 			t.Errorf("set-seller: got %s, want %q", got, want)
 		}
 	}
-	wantLosses("set-seller --off", operatorsWarnings(t, m, "/organizations/"+u.Org+"/seller", map[string]bool{"seller": false}))
+	wantLosses("set-seller --off", setSeller(false), slices.Concat(scopes, owners))
 }

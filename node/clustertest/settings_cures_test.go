@@ -39,7 +39,6 @@ func TestSettings_CureForAChildKeepsTheGuard(t *testing.T) {
 			t.Parallel()
 			m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
 				nodetest.Generous(i, cfg)
-				cfg.Edition = 2027
 			})).Members[0]
 			var key struct{ Key string }
 			nodetest.Exchange(t, "POST", nodetest.AdminURL(m)+"/keys", "", map[string]any{"name": "reader", "scopes": []string{"events:read"}}, &key, 200)

@@ -213,11 +213,11 @@ func TestSettings_SayWhoLosesWhat(t *testing.T) {
 		wantNotes(t, warnings(check(test.replace)), test.want...)
 	}
 	for want, replace := range map[string][]string{
-		"pays, credits, for customers' keys in the test environment: now NOTHING":       {`"balance"`, `"balance", environments = ["live"]`},
-		"COSTS LESS: GET at chat (/chat) | pays, credits: now NOTHING":                  {`"balance"`, `"balance", methods = ["POST"]`},
-		"data (/data) | pays, for customers' keys with the plan trial: NOTHING":         {"plans.basic =", "plans.trial.limit = 50\nplans.basic ="},
-		"data (/data) | pays, for tokens of https://a.example/: NOTHING":                issuer(""),
-		"data (/data) | pays, for tokens of https://a.example/ without a plan: NOTHING": issuer(`, claims.owner = "org", seller = "` + s.org + `"`),
+		"pays, credits, for keys in the test environment: now NOTHING":                                       {`"balance"`, `"balance", environments = ["live"]`},
+		"COSTS LESS: GET at chat (/chat) | pays, credits: now NOTHING":                                       {`"balance"`, `"balance", methods = ["POST"]`},
+		"data (/data) | pays, for ordinary accounts and customers' keys (each with the plan trial): NOTHING": {"plans.basic =", "plans.trial.limit = 50\nplans.basic ="},
+		"data (/data) | pays, for tokens of https://a.example/: NOTHING":                                     issuer(""),
+		"data (/data) | pays, for tokens of https://a.example/ without a plan: NOTHING":                      issuer(`, claims.owner = "org", seller = "` + s.org + `"`),
 	} {
 		if notes := strings.Join(check(replace).Notes, "\n"); !strings.Contains(notes, want) {
 			t.Errorf("got the notes\n%s\nwant %s", notes, want)

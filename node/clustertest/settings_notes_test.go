@@ -37,7 +37,7 @@ func TestSettings_RefusalsAndNotes(t *testing.T) {
 		var checked, applied node.SettingsApplied
 		for _, p := range []node.AdminProblem{
 			settingsCall(t, m, http.MethodPost, "/v1/settings/check", node.SettingsCheck{Text: &test.text}, &checked),
-			settingsCall(t, m, http.MethodPut, "/v1/settings", node.SettingsPut{Text: &test.text, ExpectedVersion: &version}, &applied),
+			settingsCall(t, m, http.MethodPut, "/v1/settings", node.SettingsPut{Text: &test.text, ExpectedVersion: &version, Prune: true}, &applied),
 		} {
 			if (p.Code != "") != (test.refusal != "") || !strings.Contains(p.Detail, test.refusal) {
 				t.Fatalf("%q: got the refusal %q, want %q", test.text, p.Detail, test.refusal)

@@ -48,7 +48,7 @@ func settingsCall(t *testing.T, m *nodetest.Member, method, path string, body, o
 func put(t *testing.T, m *nodetest.Member, expected uint64, text string) node.SettingsApplied {
 	t.Helper()
 	var out node.SettingsApplied
-	if p := settingsCall(t, m, http.MethodPut, "/v1/settings", node.SettingsPut{Text: &text, ExpectedVersion: &expected}, &out); p.Code != "" {
+	if p := settingsCall(t, m, http.MethodPut, "/v1/settings", node.SettingsPut{Text: &text, ExpectedVersion: &expected, Prune: true}, &out); p.Code != "" {
 		t.Fatalf("put: %s", p.Error())
 	}
 	return out

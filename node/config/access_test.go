@@ -196,7 +196,7 @@ func TestAccess_ShownSettingsMeanTheSame(t *testing.T) {
 			if got, want := again.issuerSettings(), cfg.issuerSettings(); !reflect.DeepEqual(got, want) {
 				t.Errorf("%s, %s: got %+v, want %+v", tt.variable, command, got, want)
 			}
-			if !reflect.DeepEqual(again.Routes, cfg.Routes) {
+			if !reflect.DeepEqual(withPlaces(again), withPlaces(cfg)) {
 				t.Errorf("%s, %s: got %+v, want %+v", tt.variable, command, again.Routes, cfg.Routes)
 			}
 		}

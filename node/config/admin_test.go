@@ -50,13 +50,14 @@ func TestConfig_AdminListener(t *testing.T) {
 
 func TestNotes_EveryLocalUserIsAnOperator(t *testing.T) {
 	t.Parallel()
+	const open = "restrict_local_operators = false\n"
 	for line, want := range map[string]bool{
-		``:                                      true,
-		`admin.listen = ":7102"`:                true,
-		`admin.listen = "unix:/run/admin.sock"`: false,
-		`admin.listen = ""`:                     false,
-		`admin.local_role = "none"`:             false,
-		`restrict_local_operators = true`:       runtime.GOOS != "linux",
+		open:                            true,
+		open + `admin.listen = ":7102"`: true,
+		open + `admin.listen = "unix:/run/admin.sock"`: false,
+		open + `admin.listen = ""`:                     false,
+		open + `admin.local_role = "none"`:             false,
+		``:                                             runtime.GOOS != "linux",
 	} {
 		cfg, err := Load(write(t, line+"\n"+minimal), secretVariables())
 		if err != nil {

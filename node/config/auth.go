@@ -31,7 +31,7 @@ type AuthConfig struct {
 	SigningRotation   tomlfile.Duration `toml:"signing_rotation"`
 	MaxSessions       int               `toml:"max_sessions"`
 	MaxAccountBytes   int64             `toml:"max_account_bytes"`      // 0: the default
-	Registration      string            `toml:"registration" level:"6"` // "open" (default) or "closed"
+	Registration      string            `toml:"registration" level:"6"` // "closed" (default) or "open"
 	Invitations       bool              `toml:"invitations"`
 	CookieSessions    bool              `toml:"cookie_sessions"`
 	AuditRetention    tomlfile.Duration `toml:"audit_retention"`
@@ -67,13 +67,14 @@ func defaultAuth() AuthConfig {
 		TokenTTL:             tomlfile.Duration(apiconfig.DefaultTokenTTL),
 		RefreshTTL:           tomlfile.Duration(apiconfig.DefaultRefreshTTL),
 		RefreshReuseGrace:    tomlfile.Duration(apiconfig.DefaultRefreshReuseGrace),
+		MaxSessionAge:        30 * day,
 		MaxStaleness:         tomlfile.Duration(5 * time.Second),
 		OnStale:              "refuse",
 		SigningAlgorithm:     apiconfig.DefaultSigningAlgorithm,
 		SigningRotation:      tomlfile.Duration(apiconfig.DefaultSigningRotation),
 		MaxSessions:          apiconfig.DefaultMaxSessions,
 		MaxAccountBytes:      state.DefaultMaxTenantBytes,
-		Registration:         "open",
+		Registration:         "closed",
 		Passwords:            true,
 		AuditRetention:       tomlfile.Duration(apiconfig.DefaultAuditRetention),
 		KeyPrefix:            credential.DefaultKeyPrefix,

@@ -24,7 +24,7 @@ type changeCases map[string]struct{ before, after, want string }
 // run checks that each change has one finding with the word about, or none if want is "". The next change must have it only if it lasts.
 func (cases changeCases) run(t *testing.T, about string, lasts bool) {
 	t.Helper()
-	own := loadWith(t, catchAll, "SLUICE_EDITION=2027")
+	own := loadWith(t, catchAll)
 	for name, tt := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -51,7 +51,7 @@ var checks = []check{
 	{"a listener trusts every caller", inForce((*Config).listenerFindings)},
 	{"every user of this machine is an operator", inForce((*Config).operatorFindings)},
 	{"a route may surprise", inForce(func(c *Config) []Finding { return routes.Findings(c.Routes, c.APIHosts) })},
-	{"an empty list of credentials reads the default places", inForce(func(c *Config) []Finding { return routes.CredentialFindings(c.Routes, c.origins) })},
+	{"an empty list of credentials reads the default places", inForce(func(c *Config) []Finding { return routes.CredentialFindings(c.Routes) })},
 	{"a route leads around a guard", inForce((*Config).bypassFindings)},
 	{"a client can choose weaker rules by its host", inForce((*Config).crossingFindings)},
 	{"a new route takes paths from another", compared((*Config).takeoverFindings)},
@@ -92,8 +92,6 @@ var checks = []check{
 	{"limits may be exceeded after a failure", inForce((*Config).excessFindings)},
 	{"lost shares do not return", ofFile((*Config).powerCutFindings)},
 	{"HTTP/2 lacks HTTPS", ofFile((*Config).http2Findings)},
-	{"preflights reach the application", ofFile((*Config).preflightFindings)},
-	{"the node has no edition", ofFile((*Config).editionFindings)},
 	{"an outdated copy undoes a later change", ofChange((*Inputs).undoneFindings)},
 	{"a section falls back to the node's configuration", ofChange((*Inputs).fallbackFindings)},
 }

@@ -52,7 +52,7 @@ import (
 // Config is one node's configuration file (TOML), the environment's overrides applied. Every field has a line in
 // reference.toml.
 type Config struct {
-	// Edition is 0 or [Edition2027]. Load gives the settings that are left out the edition's defaults.
+	// Edition is 0 or [peer.Edition], and has no effect. The manual of 0.15.0 shows it.
 	Edition        int      `toml:"edition"`
 	Name           string   `toml:"name"`
 	Cluster        string   `toml:"cluster"`
@@ -137,6 +137,8 @@ func Default() Config {
 		InitialMembers:  []string{},
 		Join:            []string{},
 
+		RestrictLocalOperators: true,
+
 		HTTP:            defaultHTTP,
 		CORS:            defaultCORS(),
 		Peer:            peer.DefaultSettings(),
@@ -155,7 +157,7 @@ func Default() Config {
 		Auth:            defaultAuth(),
 		OAuth:           trust.DefaultOAuth(),
 		Plans:           map[string]RuleConfig{},
-		Scopes:          ScopesConfig{Resources: authapi.DefaultScopeResources()},
+		Scopes:          ScopesConfig{Resources: authapi.DefaultScopeResources(), SelfService: []string{}},
 		Routes:          []routes.Entry{},
 		Membership:      defaultMembership,
 		Webhooks:        []webhook.Entry{},
@@ -165,6 +167,9 @@ func Default() Config {
 
 // general checks the top-level settings, except for the lists of members.
 func (v *validator) general() {
+	if v.c.Edition != 0 && v.c.Edition != peer.Edition {
+		v.fail("edition", "there is no edition %d: remove the setting", v.c.Edition)
+	}
 	if v.c.Name != "" && !secret.ValidName(v.c.Name) {
 		v.fail("name", "want up to 63 letters, digits, dots, dashes and underscores, not %s", logging.Quote(v.c.Name))
 	}
@@ -296,7 +301,7 @@ func (c *Config) API(in *Config) (authapi.Config, error) {
 		NAT64:              nat64,
 		Forwarded:          c.ForwardedHeader == "forwarded",
 		RoutesDefaultAllow: c.RoutesDefault == "allow",
-		NoPreflights:       !c.CORS.forwardsPreflights(),
+		NoPreflights:       !c.CORS.ForwardPreflights,
 		APIHosts:           c.servedAPIHosts(),
 
 		Identity: c.IdentityHeaders.names(),
@@ -334,6 +339,6 @@ func (c *Config) APILive() (authapi.LiveConfig, error) {
 	}
 	return authapi.LiveConfig{
 		Limit: limit, Routes: list, ScopeResources: resources, RedirectURIs: slices.Clone(c.OAuth.RedirectURIs),
-		Issuers: issuers, RegistrationClosed: new(c.Auth.Registration == "closed"), SelfServiceScopes: c.Scopes.SelfService,
+		Issuers: issuers, RegistrationClosed: new(c.Auth.Registration == "closed"), SelfServiceScopes: new(c.Scopes.SelfService),
 	}, nil
 }

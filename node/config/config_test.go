@@ -495,7 +495,7 @@ func TestConfig_ShowCanBeReadAgain(t *testing.T) {
 		t.Fatalf("%v in\n%s", err, out.String())
 	}
 	for _, c := range []*Config{&cfg, &again} {
-		c.origins, c.Secrets = nil, trust.SecretsConfig{}
+		c.origins, c.Secrets, c.Routes = nil, trust.SecretsConfig{}, withPlaces(*c)
 	}
 	if !reflect.DeepEqual(cfg, again) {
 		t.Errorf("got %+v, want %+v", again, cfg)

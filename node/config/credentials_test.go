@@ -33,47 +33,45 @@ func findingsAt(in Inputs, setting string) (messages []string) {
 func TestCredentials_EmptyList(t *testing.T) {
 	t.Parallel()
 	const open, guarded = `{ methods = ["GET"], anonymous = true }`, `{ methods = ["POST"] }`
-	for _, edition := range []string{"SLUICE_EDITION=0", "SLUICE_EDITION=2027"} {
-		for _, list := range []string{"", "credentials = [], ", `credentials = ["x-api-key"], `} {
-			for _, rules := range []string{open, guarded, open + ", " + guarded} {
-				value := fmt.Sprintf(`[{ name = "site", path = "/", %srules = [%s] }]`, list, rules)
-				empty := strings.Contains(list, "[]")
-				none := empty && rules == open && edition == "SLUICE_EDITION=2027"
-				for way, in := range map[string]struct {
-					file, applied string
-					variables     []string
-				}{
-					"file":             {file: "routes = " + value},
-					"variable":         {variables: []string{"SLUICE_ROUTES=" + value}},
-					"live":             {applied: "routes = " + value},
-					"other live value": {file: "routes = " + value, applied: "limits.user.limit = 7"},
-				} {
-					t.Run(edition+" "+way+" "+value, func(t *testing.T) {
-						live := mustOverlay(t, loadWith(t, in.file, append(in.variables, edition)...), in.applied)
-						warnings := findingsAt(Inputs{Live: live}, "routes[0].credentials")
-						if want := empty && !none; (len(warnings) == 1) != want {
-							t.Errorf("got the warnings %q, want one: %v", warnings, want)
+	for _, list := range []string{"", "credentials = [], ", `credentials = ["x-api-key"], `} {
+		for _, rules := range []string{open, guarded, open + ", " + guarded} {
+			value := fmt.Sprintf(`[{ name = "site", path = "/", %srules = [%s] }]`, list, rules)
+			empty := strings.Contains(list, "[]")
+			none := empty && rules == open
+			for way, in := range map[string]struct {
+				file, applied string
+				variables     []string
+			}{
+				"file":             {file: "routes = " + value},
+				"variable":         {variables: []string{"SLUICE_ROUTES=" + value}},
+				"live":             {applied: "routes = " + value},
+				"other live value": {file: "routes = " + value, applied: "limits.user.limit = 7"},
+			} {
+				t.Run(way+" "+value, func(t *testing.T) {
+					live := mustOverlay(t, loadWith(t, in.file, in.variables...), in.applied)
+					warnings := findingsAt(Inputs{Live: live}, "routes[0].credentials")
+					if want := empty && !none; (len(warnings) == 1) != want {
+						t.Errorf("got the warnings %q, want one: %v", warnings, want)
+					}
+					var shown strings.Builder
+					live.Config.Secrets.Cluster, live.Config.Secrets.Key = "", ""
+					if err := live.Config.Show(&shown); err != nil {
+						t.Fatal(err)
+					}
+					again, err := Load(write(t, shown.String()), secretVariables())
+					if err != nil {
+						t.Fatal(err)
+					}
+					applied := mustOverlay(t, loadWith(t, ""), live.Document(in.applied)).Config
+					for name, c := range map[string]Config{"loaded": live.Config, "config show": again, "settings show": applied} {
+						if got := routes.API(c.Routes)[0].NoCredentials; got != none {
+							t.Errorf("%s: reads no credential: %v, want %v", name, got, none)
 						}
-						var shown strings.Builder
-						live.Config.Secrets.Cluster, live.Config.Secrets.Key = "", ""
-						if err := live.Config.Show(&shown); err != nil {
-							t.Fatal(err)
+						if got, want := routes.Values(c.Routes), routes.Values(live.Config.Routes); !slices.Equal(got, want) {
+							t.Errorf("%s: got %v, want %v", name, got, want)
 						}
-						again, err := Load(write(t, shown.String()), secretVariables())
-						if err != nil {
-							t.Fatal(err)
-						}
-						applied := mustOverlay(t, loadWith(t, "", edition), live.Document(in.applied)).Config
-						for name, c := range map[string]Config{"loaded": live.Config, "config show": again, "settings show": applied} {
-							if got := routes.API(c.Routes)[0].NoCredentials; got != none {
-								t.Errorf("%s: reads no credential: %v, want %v", name, got, none)
-							}
-							if got, want := routes.Values(c.Routes), routes.Values(live.Config.Routes); !slices.Equal(got, want) {
-								t.Errorf("%s: got %v, want %v", name, got, want)
-							}
-						}
-					})
-				}
+					}
+				})
 			}
 		}
 	}
@@ -82,15 +80,13 @@ func TestCredentials_EmptyList(t *testing.T) {
 func TestCredentials_DiffShowsThePlacesInForce(t *testing.T) {
 	t.Parallel()
 	const route, usual = "[[routes]]\nname = 'site'\npath = '/'\nrules = [{ methods = ['*'], anonymous = true }]\n", `["x-api-key", "authorization"]`
-	for _, tt := range []struct{ edition, from, to, want string }{
-		{"0", "credentials = ['basic']", "credentials = []", `["basic"] to ` + usual},
-		{"0", "credentials = ['basic']", "", `["basic"] to ` + usual},
-		{"0", "", "credentials = []", ""},
-		{"2027", "credentials = ['basic']", "credentials = []", `["basic"] to []`},
-		{"2027", "", "credentials = []", usual + " to []"},
-		{"2027", "credentials = []", "", "[] to " + usual},
+	for _, tt := range []struct{ from, to, want string }{
+		{"credentials = ['basic']", "", `["basic"] to ` + usual},
+		{"credentials = ['basic']", "credentials = []", `["basic"] to []`},
+		{"", "credentials = []", usual + " to []"},
+		{"credentials = []", "", "[] to " + usual},
 	} {
-		before, got := loadWith(t, route+tt.from, "SLUICE_EDITION="+tt.edition), ""
+		before, got := loadWith(t, route+tt.from), ""
 		for _, change := range before.LiveChanges(&mustOverlay(t, before, route+tt.to).Config) {
 			if change.Key != "routes.site.credentials" || change.From == nil || change.To == nil {
 				t.Fatalf("%+v: got the change %+v", tt, change)
@@ -102,3 +98,6 @@ func TestCredentials_DiffShowsThePlacesInForce(t *testing.T) {
 		}
 	}
 }
+
+// withPlaces returns the routes as `sluice config show` writes them.
+func withPlaces(c Config) []routes.Entry { return routes.WithPlaces(c.Routes) }

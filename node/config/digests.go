@@ -28,6 +28,9 @@ func (c *Config) LiveDigests() map[string]string {
 	for _, section := range sections {
 		var lines []string
 		for _, v := range values {
+			if v.Key == selfServiceKey && v.Text == "[]" {
+				v.Text += " (by the edition)" // as in the backups of 0.15.0
+			}
 			if inSections(v.Key, []string{section}) {
 				lines = append(lines, v.Key+" = "+v.Text)
 			}
@@ -67,7 +70,6 @@ func AccessDigests(c *Config) map[string]string {
 func (c *Config) normalAccess() Config {
 	n := c.forSettings()
 	n.OnFailure = cmp.Or(n.OnFailure, "refuse")
-	n.CORS.ForwardPreflights = new(n.CORS.forwardsPreflights())
 	n.TrustedProxies, n.NAT64Prefixes = normalPrefixes(n.TrustedProxies), normalPrefixes(n.NAT64Prefixes)
 	if len(n.APIHosts) > 0 {
 		// Each node may list its own address. The placeholder keeps a list of addresses apart from the empty one, which means all hosts.

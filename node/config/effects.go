@@ -22,7 +22,7 @@ const EffectsTimeout = 2 * time.Second
 func Sampled(c *Config) (*effects.Settings, error) {
 	limits, err := c.apiLimits()
 	s := &effects.Settings{
-		Limits: limits, Routes: routes.API(c.Routes), Resources: c.Scopes.Resources, SelfService: c.Scopes.SelfService, Issuers: c.issuerSettings(),
+		Limits: limits, Routes: routes.API(c.Routes), Resources: c.Scopes.Resources, SelfService: &c.Scopes.SelfService, Issuers: c.issuerSettings(),
 		Auth: c.Auth.api(), Console: c.Console.api(),
 		HTTP: apiconfig.HTTP{
 			PublicURL: strings.TrimRight(c.PublicURL, "/"), APIHosts: c.servedAPIHosts(), RoutesDefaultAllow: c.RoutesDefault == "allow",
@@ -58,16 +58,14 @@ func WithoutSecrets(own Config, source, text string) (LiveSettings, error) {
 	return own.WithSettings(source, text)
 }
 
-// Running returns the settings that a node has reported to be in force. own is its configuration, which may have been edited since, and
-// edition is the one that it runs with. The result is for comparisons, and must not be put into force.
-func Running(own Config, edition int, reported adminapi.Settings) (LiveSettings, error) {
+// Running returns the settings that a node has reported to be in force. own is its configuration, which may have been edited since.
+// The result is for comparisons, and must not be put into force.
+func Running(own Config, reported adminapi.Settings) (LiveSettings, error) {
 	own, defaults := own.forSettings(), Default()
 	for _, s := range liveSections {
 		s.reset(&own, &defaults)
 		own.origins.Forget(s.key)
 	}
-	own.Edition = edition
-	own.applyEdition(func(setting string) bool { return inSections(setting, liveKeys()) })
 	live, _ := own.readSettings(SettingsName(reported.Running), reported.InForce, true, true) // this machine may lack the files
 	_, err := live.Config.Compile()
 	return live, err

@@ -69,7 +69,7 @@ rules = [{ methods = ["*"] }]
 			t.Errorf("%s: got %v, want %v", check.name, check.got, check.want)
 		}
 	}
-	if notes := cfg.Notes(); len(notes) != 12 || !strings.Contains(notes[5], "up to 1000 ") {
+	if notes := cfg.Notes(); len(notes) != 8 || !strings.Contains(notes[5], "up to 1000 ") {
 		t.Errorf("notes: %q", notes)
 	}
 }

@@ -41,7 +41,7 @@ func TestNotes_EndWithTheirCure(t *testing.T) {
 				acme + several + "trusted_proxies = ['127.0.0.1']"},
 		},
 		"match no route":       {[]string{"routes_default = 'allow'"}, []string{"", "routes_default = 'deny'"}},
-		"set auth.invitations": {[]string{"", "auth.registration = 'open'"}, []string{"auth.invitations = true", "auth.registration = 'closed'"}},
+		"set auth.invitations": {[]string{"auth.registration = 'open'"}, []string{"auth.invitations = true", "auth.registration = 'closed'"}},
 		"is also the audience": {
 			[]string{issuer + "audience = ['api', 'account']", provider + issuer + "audience = 'web'"},
 			[]string{provider + issuer + "audience = 'api'", issuer + "audience = 'account'\nrequire.azp = 'shop'",

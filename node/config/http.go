@@ -99,12 +99,12 @@ func (c HTTPConfig) applyTo(api *authapi.Config) {
 type CORSConfig struct {
 	Origins []string          `toml:"origins"` // "https://app.example.com", compared whole
 	MaxAge  tomlfile.Duration `toml:"max_age"`
-	// ForwardPreflights controls whether preflights reach the routes' applications without a credential. nil means true.
-	ForwardPreflights *bool `toml:"forward_preflights"`
+	// ForwardPreflights controls whether preflights reach the routes' applications without a credential.
+	ForwardPreflights bool `toml:"forward_preflights"`
 }
 
 func defaultCORS() CORSConfig {
-	return CORSConfig{Origins: []string{}, MaxAge: tomlfile.Duration(authapi.DefaultCORSMaxAge), ForwardPreflights: new(true)}
+	return CORSConfig{Origins: []string{}, MaxAge: tomlfile.Duration(authapi.DefaultCORSMaxAge)}
 }
 
 func (v *validator) cors() {
@@ -119,22 +119,6 @@ func (v *validator) cors() {
 
 func (c CORSConfig) api() authapi.CORSConfig {
 	return authapi.CORSConfig{Origins: slices.Clone(c.Origins), MaxAge: c.MaxAge.D()}
-}
-
-func (c CORSConfig) forwardsPreflights() bool {
-	return c.ForwardPreflights == nil || *c.ForwardPreflights
-}
-
-// preflightFindings says what it means if cors.forward_preflights is true only by default.
-func (c *Config) preflightFindings() []Finding {
-	if !c.origins.Omitted("cors.forward_preflights") || !c.CORS.forwardsPreflights() {
-		return nil
-	}
-	return []Finding{finding.New("cors.forward_preflights",
-		"cors.forward_preflights is not set, so CORS preflights reach your application without a credential. Anybody can send one, "+
-			"and a handler that ignores the method then runs. With forward auth, the sender also gets its response.",
-		"Write forward_preflights = false in [cors], or true if your application handles OPTIONS at every path. "+
-			"If web pages on other origins call it, first read docs/protect/routes.md#web-pages-on-other-origins")}
 }
 
 // servedAPIHosts returns api_hosts, with this node's address if a peer's is listed. A new node gets a copy of another node's file,

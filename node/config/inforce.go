@@ -59,20 +59,19 @@ func (s *LiveSettings) writer() (w tomlfile.Writer, sections []string) {
 	}
 	choose(func(key, _ string) bool { return s.Config.explicit(key) })
 	for {
-		read := liveLeaves(s.Config.Edition, w.Document(sections))
+		read := liveLeaves(w.Document(sections))
 		if !choose(func(key, value string) bool { return read[key] != value }) {
 			return w, sections
 		}
 	}
 }
 
-// liveLeaves returns the live settings of a configuration that consists of an edition and text alone.
-func liveLeaves(edition int, text string) map[string]string {
+// liveLeaves returns the live settings of a configuration that consists of text alone.
+func liveLeaves(text string) map[string]string {
 	c := Default()
-	c.Edition, c.origins = edition, tomlfile.NewOrigins("")
+	c.origins = tomlfile.NewOrigins("")
 	c.decode("", []byte(text)) // a setting with a problem is missing from the result
 	routes.Inherit(c.Routes, c.origins)
-	c.applyEdition(func(string) bool { return true })
 	c.fillEntries()
 	leaves := map[string]string{}
 	for _, section := range liveKeys() {

@@ -59,9 +59,7 @@ func documentOf(t *testing.T, base Config, applied string) (LiveSettings, string
 
 func TestDocument_AppliedAgainChangesNothing(t *testing.T) {
 	t.Parallel()
-	built := liveBase(t, richFile)
-	built.origins = nil // as if a program had filled the fields
-	for name, base := range map[string]Config{"plain": liveBase(t, ""), "rich": liveBase(t, richFile), "built": built} {
+	for name, base := range map[string]Config{"plain": liveBase(t, ""), "rich": liveBase(t, richFile)} {
 		for _, applied := range []string{
 			"",
 			"# why\n[limits.api_key]\nlimit = 200", // the file's plan keeps its window
@@ -92,7 +90,7 @@ func TestDocument_HasWhatWasSet(t *testing.T) {
 		"# why\n[limits.api_key]\nlimit = 200\n",
 		"[limits.user]\nlimit = 70\nwindow = \"1m\"\n\n", // from the environment
 		"[[routes]]\npath = \"/api/v1/things\"\nrules = [\n  { methods = [\"GET\"], scopes = [\"events:read\"] },\n]\n\n",
-		defaultRemark + "auth.registration = \"open\"\n",
+		defaultRemark + "auth.registration = \"closed\"\n",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q is missing in:\n%s", want, text)

@@ -84,7 +84,7 @@ func TestJWKS_AnUnusableKeyKeepsItsSubject(t *testing.T) {
 	only := func(text string) Finding {
 		found := mustOverlay(t, Default(), text).Config.pastedKeyFindings()
 		if len(found) != 1 || !found[0].Refused {
-			t.Fatalf("%s\ngot %+v, want one finding that the edition refuses", text, found)
+			t.Fatalf("%s\ngot %+v, want one finding that is refused", text, found)
 		}
 		return found[0]
 	}

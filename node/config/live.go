@@ -165,7 +165,6 @@ func (c Config) readSettings(source, text string, kept, templates bool) (live Li
 	next.onlyLive(set, document)
 	set.SetDocument(document)
 	routes.Inherit(next.Routes, next.origins)
-	next.applyEdition(func(setting string) bool { return inSections(setting, sections) })
 	next.fillEntries()
 	live.besideConfig, live.relativePaths = next.resolveLive(sections)
 	if !templates && slices.Contains(sections, "routes") {
@@ -321,7 +320,7 @@ func (c *Config) liveValues() (list []tomlfile.Value) {
 	list = append(list, routes.Values(c.Routes)...)
 	list = append(list, c.usageValues()...)
 	add("scopes.resources", tomlfile.Text(c.Scopes.Resources))
-	list = append(list, c.selfServiceValues()...)
+	add(selfServiceKey, tomlfile.Text(c.Scopes.SelfService))
 	add("oauth.redirect_uris", tomlfile.Text(c.OAuth.RedirectURIs))
 	add("auth.registration", tomlfile.Text(c.Auth.Registration))
 	return append(list, c.issuerValues()...)
@@ -387,7 +386,7 @@ func (c *Config) Compile() (*policy.Set, error) {
 		return nil, err
 	}
 	set.UseIssuers(c.issuerSettings())
-	set.UseSelfService(c.Scopes.SelfService)
+	set.UseSelfService(&c.Scopes.SelfService)
 	return set, nil
 }
 

@@ -105,7 +105,6 @@ func readConfig(path string, environ []string) (Config, []tomlfile.Problem, erro
 	problems = append(problems, cfg.override(environ)...)
 	problems = append(problems, cfg.pathProblems()...)
 	routes.Inherit(cfg.Routes, cfg.origins)
-	cfg.applyEdition(func(string) bool { return true })
 	cfg.fillEntries()
 	cfg.ApplyOnFailure()
 	if cfg.Mail.URL != "" && !cfg.explicit("auth.require_verified_email") {
@@ -208,7 +207,6 @@ func (c *Config) fillEntries() {
 		}
 		c.fillRule(fmt.Sprintf("limits.policies[%d]", i), &p.RuleConfig)
 	}
-	c.includeUsageForTokens()
 	for i := range c.Admin.Tokens {
 		if t := &c.Admin.Tokens[i]; t.Calls == nil {
 			t.Calls = []string{}

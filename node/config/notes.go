@@ -19,9 +19,6 @@ func (c *Config) SecretFileNotes() []string { return finding.Texts(c.secretFileF
 // PowerCutNotes says what a power cut costs if lost shares do not return by themselves.
 func (c *Config) PowerCutNotes() []string { return finding.Texts(c.powerCutFindings()) }
 
-// PreflightNotes says what it means if cors.forward_preflights is true only by default.
-func (c *Config) PreflightNotes() []string { return finding.Texts(c.preflightFindings()) }
-
 // PathNotes returns a warning for each path of the document that depends on the node's working directory.
 func (s *LiveSettings) PathNotes() []string { return finding.Texts(s.relativePaths) }
 

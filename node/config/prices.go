@@ -199,16 +199,7 @@ func (c *Config) unwrittenPriceFinding(i int, u advice.Unwritten) Finding {
 	return f
 }
 
-// includeUsageByPath gives the edition's default to the routes that leave out include_usage.
-func (c *Config) includeUsageByPath() {
-	for i := range c.Routes {
-		if c.origins.Omitted(routes.Key(i) + ".include_usage") {
-			routes.IncludeUsageByPath(&c.Routes[i], true)
-		}
-	}
-}
-
-// usageValues lists that default of include_usage at the routes at which it has an effect.
+// usageValues lists the default of include_usage at the routes at which it has an effect.
 func (c *Config) usageValues() (list []tomlfile.Value) {
 	all := routes.API(c.Routes)
 	parents := route.ParentsOf(all)

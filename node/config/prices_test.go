@@ -162,7 +162,7 @@ timeout = "10m"
 		{"cost_per_event = 2", "", "a customer may be able to provoke"},
 		{"cost_per_event = 2", "prices = [{ cost_per_event = 2 }]", "[] []"},
 		{"cost_per_event = 2", "prices = [{ tags = ['a'] }, { cost = 9 }]", "set cost_per_event"},
-		{"include_usage = true", "", "set exact = true and include_usage = true"},
+		{"include_usage = true", "include_usage = false", "remove include_usage = false"},
 		{"cost_default = 9", "cost_default = 9\ncost_per_million = [2]\nprices = [{ cost_per_million = [1] }]", "cost_per_million never applies"},
 		{"cost_default = 9", "cost_per_million = [2]\nprices = [{ cost_default = 9 }]", "[] []"},
 		{"10m", "11m", "raise HAProxy's timeout server"},
@@ -266,22 +266,17 @@ func TestPrices_ThatNobodyWrote(t *testing.T) {
 
 func TestPrices_IncludeUsage(t *testing.T) {
 	t.Parallel()
-	const edition, chat = "edition = 2027\n", "path = '/v1/chat/completions'\n"
+	const chat, remove = "path = '/v1/chat/completions'\n", "remove include_usage = false"
 	for name, tt := range map[string]struct {
-		top, route string
-		byPath     bool
-		advice     string
+		route  string
+		byPath bool
+		advice string
 	}{
-		"a wide route":          {"", "path = '/v1'", false, "replace the route with one for each path"},
-		"the root":              {"", "path = '/'", false, "replace the route with one for each path"},
-		"a chat route":          {"", chat, false, "set exact = true and include_usage = true"},
-		"an exact chat route":   {"", chat + "exact = true", false, "set include_usage = true in the route"},
-		"another exact route":   {"", "path = '/v1/messages'\nexact = true", false, ""},
-		"written":               {"", "path = '/v1'\ninclude_usage = true", false, ""},
-		"the edition":           {edition, "path = '/v1'", true, ""},
-		"the edition and true":  {edition, "path = '/v1'\ninclude_usage = true", false, ""},
-		"inherited false":       {edition, "path = '/v1'\ninclude_usage = false", false, "unless the route sets include_usage"},
-		"the edition and false": {edition, chat + "exact = true\ninclude_usage = false", false, "set include_usage = true in the route"},
+		"left out":            {"path = '/v1'", true, ""},
+		"true":                {"path = '/v1'\ninclude_usage = true", false, ""},
+		"inherited false":     {"path = '/v1'\ninclude_usage = false", false, remove},
+		"an exact chat route": {chat + "exact = true\ninclude_usage = false", false, remove},
+		"another exact route": {"path = '/v1/messages'\nexact = true\ninclude_usage = false", false, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			load := func(text string) Config {
@@ -295,13 +290,13 @@ func TestPrices_IncludeUsage(t *testing.T) {
 			if strings.Contains(tt.route, "'/v1'") {
 				text += "[[routes]]\npath = '/v1/child'\nparent = 'v1'\n"
 			}
-			file := load(tt.top + text)
+			file := load(text)
 			var shown strings.Builder
 			if err := file.Show(&shown); err != nil {
 				t.Fatal(err)
 			}
 			for source, c := range map[string]Config{
-				"the file": file, "live settings": mustOverlay(t, load(tt.top), text).Config, "config show": load(shown.String()),
+				"the file": file, "live settings": mustOverlay(t, load(""), text).Config, "config show": load(shown.String()),
 			} {
 				for _, r := range routes.API(c.Routes) {
 					if listed := len(c.usageValues()) == len(c.Routes); r.IncludeUsageByPath != tt.byPath || listed != tt.byPath {
@@ -331,7 +326,7 @@ func TestPrices_WarnOfDebtsTimeoutsAndDoubleBilling(t *testing.T) {
 		noTimeout             = "gets a 504 after 30s, and still pays 5000 under credits"
 	)
 	text := strings.Join([]string{
-		"edition = 2027", "[[limits.policies]]", `name = "credits"`, `by = ["owner"]`, `routes = ["app"]`, balance, hold, prices,
+		"[[limits.policies]]", `name = "credits"`, `by = ["owner"]`, `routes = ["app"]`, balance, hold, prices,
 		`cost_fields = ["usage.prompt_tokens", ` + field + "]", "cost_default = 5000", "cost_per_event = 30",
 		"[[routes]]", `name = "app"`, `path = "/"`, `upstream = "http://127.0.0.1:1"`, `tag_field = "model"`, timeout, rules,
 	}, "\n")

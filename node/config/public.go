@@ -62,13 +62,10 @@ func (c *Config) doorFindings() (found []Finding) {
 // names, because they are granted on purpose.
 func (c *Config) openRouteFindings(open []accountRoute) (found []Finding) {
 	const doc = " (docs/operate/checklist.md#decide-who-may-come-in)"
-	cause, cure := "anybody who registers has every scope and may", "name plans in the rules, or set scopes.self_service"
-	list := c.Scopes.SelfService
-	onlyUnscoped := list != nil && !slices.Contains(*list, "*")
+	cause, cure := "anybody who registers has every scope and may", `name plans in the rules, or replace the "*" in scopes.self_service`
+	onlyUnscoped := !slices.Contains(c.Scopes.SelfService, "*")
 	if onlyUnscoped {
 		cause, cure = "a rule without scopes admits every account, so anybody who registers may", "name scopes or plans in the rules"
-	} else if list != nil {
-		cure = `name plans in the rules, or replace the "*" in scopes.self_service`
 	}
 	for _, r := range open {
 		rules := slices.DeleteFunc(r.rules, func(rule routes.Rule) bool { return onlyUnscoped && len(rule.Scopes) > 0 })
@@ -100,7 +97,7 @@ func (c *Config) openToAccounts() (open []accountRoute) {
 		return nil // Validate reports it
 	}
 	passes := func(rule *route.Rule, test bool) bool {
-		key := policy.Holder{Plan: policy.PlanNone, Scopes: []string{"*"}, Test: test, SelfService: c.Scopes.SelfService != nil}
+		key := policy.Holder{Plan: policy.PlanNone, Scopes: []string{"*"}, Test: test, SelfService: true}
 		unmet, _ := policy.Unmet(set, &key, rule)
 		return unmet == policy.NeedsNothing
 	}

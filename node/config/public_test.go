@@ -27,7 +27,11 @@ func TestNotes_OpenDoor(t *testing.T) {
 		{`methods = ["*"], scopes = ["orders:write"]`, "[scopes]\nresources = ['orders']\n" + issuer, writable},
 		{`methods = ["GET"]`, "[auth]\nregistration = 'closed'\n" + issuer, ""},
 	} {
-		cfg, err := Load(write(t, minimal+"[plans.pro]\nlimit = 7\n[[routes]]\npath = \"/orders\"\nrules = [{ "+tt.rule+" }]\n"+tt.more), secretVariables())
+		variables := append(secretVariables(), "SLUICE_SCOPES__SELF_SERVICE=*")
+		if !strings.Contains(tt.more, "closed") {
+			variables = append(variables, "SLUICE_AUTH__REGISTRATION=open")
+		}
+		cfg, err := Load(write(t, minimal+"[plans.pro]\nlimit = 7\n[[routes]]\npath = \"/orders\"\nrules = [{ "+tt.rule+" }]\n"+tt.more), variables)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,17 +1,17 @@
 package config
 
 import (
-	"fmt"
 	"net/netip"
 	"slices"
 
 	"sluice/node/datadir"
+	"sluice/node/peer"
 	"sluice/node/tomlfile"
 )
 
-// This file decides when a finding is an error. Only a new finding is, so that the edition never stops what already runs.
+// This file decides when a finding is an error. Only a new finding is, so that a check never stops what already runs.
 
-// RefusedError lists the findings that the edition refuses, with their places.
+// RefusedError lists the findings that are refused, with their places.
 type RefusedError struct {
 	Mistakes []tomlfile.Problem
 }
@@ -19,15 +19,15 @@ type RefusedError struct {
 // Error returns one line for each finding.
 func (e *RefusedError) Error() string { return (&ConfigError{Mistakes: e.Mistakes}).Error() }
 
-// refuse returns a *RefusedError if c has the edition, and the edition refuses one of the findings that isNew selects.
+// refuse returns a *RefusedError if one of the findings that isNew selects is refused.
 func (c *Config) refuse(found []Finding, isNew func(Finding) bool) error {
 	refused := slices.DeleteFunc(slices.Clone(found), func(f Finding) bool { return !f.Refused || !isNew(f) })
-	if c.Edition == 0 || len(refused) == 0 {
+	if len(refused) == 0 {
 		return nil
 	}
 	err := new(RefusedError)
 	for _, f := range Abridged(refused) {
-		err.Mistakes = append(err.Mistakes, c.origins.Problem(f.Setting, "edition %d refuses this: %s", c.Edition, f))
+		err.Mistakes = append(err.Mistakes, c.origins.Problem(f.Setting, "%s", f))
 	}
 	return err
 }
@@ -38,7 +38,7 @@ func isAmong(ids []string, f Finding) bool {
 	return found
 }
 
-// refusable identifies the findings that the edition would refuse, and those that are logged once. The result is sorted.
+// refusable identifies the findings that would be refused, and those that are logged once. The result is sorted.
 func refusable(found []Finding) []string {
 	var ids []string
 	for _, f := range found {
@@ -58,10 +58,7 @@ func RefuseChange(next *LiveSettings, found, inForce []Finding) error {
 
 // RefuseFounding returns a *RefusedError for the findings of a node that founds a cluster.
 func RefuseFounding(own *Config, found []Finding) error {
-	if err := own.refuse(found, func(Finding) bool { return true }); err != nil {
-		return fmt.Errorf("%w\nIf you rebuild a lost cluster that had these findings, start the node once with SLUICE_EDITION=0, and then restart it", err)
-	}
-	return nil
+	return own.refuse(found, func(Finding) bool { return true })
 }
 
 // MayFound reports whether a new node with this configuration is, or may be, one of the initial members.
@@ -95,7 +92,7 @@ func RecordRun(in Inputs, version uint64, found []Finding) datadir.LastRun {
 	if len(in.Live.Sections) > 0 { // these may cure a finding of the file, and a node that rejoins starts without them
 		found = slices.Concat(found, Check(Inputs{Live: &LiveSettings{Config: *in.Own}, Own: in.Own}))
 	}
-	return datadir.LastRun{Edition: in.Own.Edition, Settings: version, Sections: in.ownSections(), Findings: refusable(found)}
+	return datadir.LastRun{Edition: peer.Edition, Settings: version, Sections: in.ownSections(), Findings: refusable(found)}
 }
 
 // ToLog returns the findings without those that are logged once, and that the last run had.
@@ -114,7 +111,7 @@ func (in *Inputs) ownSections() map[string]string {
 	return digests
 }
 
-// Tolerated returns the message about a finding that the edition accepts only because it is not new.
+// Tolerated returns the message about a finding that is accepted only because it is not new.
 func Tolerated(f Finding) string {
-	return fmt.Sprintf("edition %d would refuse this if it were new: %s", Edition2027, f)
+	return "Sluice would refuse this if it were new: " + f.String()
 }

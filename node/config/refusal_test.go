@@ -12,7 +12,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// refusedRoutes stands for a check that the edition enforces: it finds each route whose name begins with "bad".
+// refusedRoutes stands for a check that refuses: it finds each route whose name begins with "bad".
 func refusedRoutes(c *Config) (found []Finding) {
 	for i, r := range c.Routes {
 		if strings.HasPrefix(r.Name, "bad") {
@@ -64,12 +64,11 @@ func TestRefuseChange_OnlyNewFindings(t *testing.T) {
 		file, before, after string
 		want                []string
 	}{
-		"no edition":         {"", routeList("a"), routeList("a", "bad"), nil},
-		"new":                {"edition = 2027", routeList("a"), routeList("a", "bad"), []string{"bad"}},
-		"old, at a new line": {"edition = 2027", routeList("bad"), routeList("a", "bad"), nil},
-		"old and new":        {"edition = 2027", routeList("bad"), routeList("bad2", "bad"), []string{"bad2"}},
-		"old, from the file": {"edition = 2027\n" + routeList("bad"), "", routeList("bad"), nil},
-		"back from the file": {"edition = 2027\n" + routeList("bad"), routeList("a"), "limits.user.limit = 5", []string{"bad"}},
+		"new":                {"", routeList("a"), routeList("a", "bad"), []string{"bad"}},
+		"old, at a new line": {"", routeList("bad"), routeList("a", "bad"), nil},
+		"old and new":        {"", routeList("bad"), routeList("bad2", "bad"), []string{"bad2"}},
+		"old, from the file": {routeList("bad"), "", routeList("bad"), nil},
+		"back from the file": {routeList("bad"), routeList("a"), "limits.user.limit = 5", []string{"bad"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			own := unchecked(t, tt.file)
@@ -87,7 +86,7 @@ func TestRefuseEdit_AFindingThatLiveSettingsCureIsNotNew(t *testing.T) {
 	t.Parallel()
 	const routes = "routes = [{ name = 'chat', path = '/v1', upstream = 'http://app', rules = [{ methods = [%q] }] }]\n"
 	const quota = "limits.policies = [{ name = 'q', routes = ['chat'], by = ['key'], window = 'month', limit = %d, cost_fields = ['usage.total_tokens'], cost_default = 200 }]\n"
-	own := unchecked(t, fmt.Sprintf("edition = 2027\n"+routes+quota, "*", 1000))
+	own := unchecked(t, fmt.Sprintf(routes+quota, "*", 1000))
 	live, err := own.WithStored(state.Settings{Version: 1, Text: fmt.Sprintf(routes, "POST")})
 	if err != nil {
 		t.Fatal(err)
@@ -95,7 +94,7 @@ func TestRefuseEdit_AFindingThatLiveSettingsCureIsNotNew(t *testing.T) {
 	in := Inputs{Own: own, Live: &live}
 	record := RecordRun(in, 1, Check(in))
 
-	own = unchecked(t, fmt.Sprintf("edition = 2027\n"+routes+quota, "*", 2000))
+	own = unchecked(t, fmt.Sprintf(routes+quota, "*", 2000))
 	in = Inputs{Own: own, Live: &LiveSettings{Config: *own}}
 	found := Check(in)
 	if len(refusable(found)) == 0 {
@@ -108,7 +107,7 @@ func TestRefuseEdit_AFindingThatLiveSettingsCureIsNotNew(t *testing.T) {
 
 func TestRefuseEdit_OnlyNewFindingsOfEditedSectionsInForce(t *testing.T) {
 	t.Parallel()
-	const edition, limit = "edition = 2027\n", "limits.user.limit = 5\n"
+	const limit = "limits.user.limit = 5\n"
 	type run struct {
 		file, live string
 		version    uint64
@@ -117,17 +116,15 @@ func TestRefuseEdit_OnlyNewFindingsOfEditedSectionsInForce(t *testing.T) {
 		last, next run
 		want       []string
 	}{
-		"a restart":            {run{file: edition + routeList("bad")}, run{file: edition + routeList("bad")}, nil},
-		"the switch":           {run{file: routeList("bad")}, run{file: edition + routeList("bad")}, nil},
-		"an upgrade":           {run{}, run{file: edition + routeList("bad")}, nil},
-		"an edit":              {run{file: edition + routeList("a")}, run{file: edition + routeList("a", "bad")}, []string{"bad"}},
-		"an edit, no edition":  {run{file: routeList("a")}, run{file: routeList("a", "bad")}, nil},
-		"an urgent edit":       {run{file: edition + routeList("bad")}, run{file: edition + limit + routeList("a", "bad")}, nil},
-		"an overridden edit":   {run{edition + routeList("a"), routeList("b"), 1}, run{edition + routeList("bad"), routeList("b"), 1}, nil},
-		"stored settings":      {run{edition, routeList("bad"), 1}, run{edition + limit, routeList("bad"), 1}, nil},
-		"newer ones":           {run{edition, routeList("a"), 1}, run{edition + limit, routeList("bad"), 2}, nil},
-		"a rejoin":             {run{edition + routeList("bad"), routeList("a"), 1}, run{file: edition + limit + routeList("bad")}, nil},
-		"a rejoin and an edit": {run{edition + routeList("a"), limit, 1}, run{file: edition + routeList("bad")}, []string{"bad"}},
+		"a restart":            {run{file: routeList("bad")}, run{file: routeList("bad")}, nil},
+		"an upgrade":           {run{}, run{file: routeList("bad")}, nil},
+		"an edit":              {run{file: routeList("a")}, run{file: routeList("a", "bad")}, []string{"bad"}},
+		"an urgent edit":       {run{file: routeList("bad")}, run{file: limit + routeList("a", "bad")}, nil},
+		"an overridden edit":   {run{routeList("a"), routeList("b"), 1}, run{routeList("bad"), routeList("b"), 1}, nil},
+		"stored settings":      {run{"", routeList("bad"), 1}, run{limit, routeList("bad"), 1}, nil},
+		"newer ones":           {run{"", routeList("a"), 1}, run{limit, routeList("bad"), 2}, nil},
+		"a rejoin":             {run{routeList("bad"), routeList("a"), 1}, run{file: limit + routeList("bad")}, nil},
+		"a rejoin and an edit": {run{routeList("a"), limit, 1}, run{file: routeList("bad")}, []string{"bad"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inputs := func(r run) (Inputs, []Finding) {

@@ -13,8 +13,8 @@ import (
 // ScopesConfig lists the application's resources. Scopes may name these and Sluice's own.
 type ScopesConfig struct {
 	Resources []string `toml:"resources" level:"1"`
-	// SelfService has the scopes of organizations that are not sellers. If it is nil, they have all scopes.
-	SelfService *[]string `toml:"self_service" level:"12"`
+	// SelfService has the scopes of organizations that are not sellers.
+	SelfService []string `toml:"self_service" level:"12"`
 }
 
 func (v *validator) scopes() {

@@ -39,9 +39,7 @@ func (c Config) Show(w io.Writer) error {
 			c.OnFailure = "" // an explicit "refuse" would conflict
 		}
 	}
-	if c.Edition != 0 { // an empty list would be read as no place
-		c.Routes = routes.WithPlaces(c.Routes)
-	}
+	c.Routes = routes.WithPlaces(c.Routes) // an empty list would be read as no place
 	var document any = c
 	if slices.ContainsFunc(routes.API(c.Routes), func(r route.Route) bool { return r.Parent != "" || r.IncludeUsageByPath }) {
 		document = struct {

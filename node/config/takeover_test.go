@@ -30,7 +30,7 @@ func TestTakeover_Messages(t *testing.T) {
 		inner    = "[[routes]]\nname = 'inner'\npath = '/files/{id}'\n"
 		login    = "[[routes]]\npath = '/login'\nparent = 'app'\nrules = [{ methods = ['POST'], anonymous = true }]\n"
 	)
-	own := loadWith(t, app, "SLUICE_EDITION=2027")
+	own := loadWith(t, app)
 	for name, tt := range map[string]struct{ before, after, want string }{
 		"settings": {after: app + files + upstream + all, want: "/files now goes to the route files, which has the defaults in place of these settings of app: " +
 			`max_body_bytes = 33554432. To keep them, copy them into files, or write parent = "app" there. A child also spends`},
@@ -70,7 +70,7 @@ func TestTakeover_GeneratedPairs(t *testing.T) {
 	rules := func(list []string, public bool) string {
 		return fmt.Sprintf("rules = [{ methods = ['%s'], anonymous = %t }]\n", strings.Join(list, "', '"), public)
 	}
-	own := loadWith(t, "", "SLUICE_EDITION=2027")
+	own := loadWith(t, "")
 	for seed := range uint64(200) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		const upstream = "upstream = 'http://127.0.0.1:1'\n"

@@ -12,7 +12,7 @@ import (
 	"sluice/node/internal/finding"
 )
 
-// This file has token_prices. No earlier file has that setting, so the edition's rules for prices apply to it in every file.
+// This file has token_prices.
 
 // TokenPrices has the prices of a million tokens. A price that is not written is nil. Copies of a Config share it, so it must not change.
 type TokenPrices struct {
@@ -53,7 +53,7 @@ func (v *validator) tokenPrices(key string, p *PolicyConfig) {
 	}
 }
 
-// unwrittenTokenPrices refuses in the policies with token_prices what the edition refuses in all of them. Stored settings only get a
+// unwrittenTokenPrices refuses a policy with token_prices under which a request pays an unwritten price. Stored settings only get a
 // warning, because a node's own routes may have changed since they were applied.
 func (v *validator) unwrittenTokenPrices() {
 	if v.kept {
@@ -98,21 +98,4 @@ func (c *Config) freeCallFindings() (found []Finding) {
 		}
 	}
 	return found
-}
-
-// includeUsageForTokens gives the edition's default of include_usage to the routes that token_prices sells, and to no others.
-func (c *Config) includeUsageForTokens() {
-	if c.Edition != 0 { // all routes have it
-		return
-	}
-	list := routes.API(c.Routes)
-	parents := route.ParentsOf(list)
-	for i, r := range list {
-		name := cmp.Or(r.Name, r.PathPrefix)
-		inRow := func(row PriceConfig) bool { return row.TokenPrices != nil && parents.Selects(row.Routes, name) }
-		sells := func(p PolicyConfig) bool {
-			return parents.Selects(p.Routes, name) && (p.TokenPrices != nil || slices.ContainsFunc(p.Prices, inRow))
-		}
-		routes.IncludeUsageByPath(&c.Routes[i], slices.ContainsFunc(c.Limits.Policies, sells) && c.origins.Omitted(routes.Key(i)+".include_usage"))
-	}
 }

@@ -37,7 +37,6 @@ hold = 10
 ` + sheet + "\n" + smallRow + "\n"
 )
 
-// The node has no edition.
 func TestTokenPrices_Check(t *testing.T) {
 	t.Parallel()
 	with := func(lines string) []string { return []string{sheet, sheet + "\n" + lines} }
@@ -102,34 +101,6 @@ func TestTokenPrices_AreShownAsWritten(t *testing.T) {
 	}
 }
 
-// The routes and the policy may come from different places.
-func TestTokenPrices_AskForTheUsageWithoutTheEdition(t *testing.T) {
-	t.Parallel()
-	const withFields = "[[limits.policies]]\nname = 'credits'\nalgorithm = 'balance'\nby = ['owner']\nroutes = ['v1']\ncost_fields = ['a']"
-	const child = "[[routes]]\npath = '/v1/chat'\nparent = 'v1'"
-	for name, tt := range map[string]struct{ file, live, want string }{
-		"a file":          {tokenPolicy + tokenRoutes, "", "[true false]"},
-		"a live policy":   {tokenRoutes, tokenPolicy, "[true false]"},
-		"live routes":     {tokenPolicy + tokenRoutes, tokenRoutes + child, "[true false true]"},
-		"back to fields":  {tokenPolicy + tokenRoutes, withFields, "[false false]"},
-		"a written value": {tokenPolicy + strings.ReplaceAll(tokenRoutes, "rules", "include_usage = false\nrules"), "", "[false false]"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			own, err := LoadUnchecked(write(t, tt.file), nil)
-			if err != nil {
-				t.Fatal(err)
-			}
-			var got []bool
-			for _, r := range routes.API(mustOverlay(t, own, tt.live).Config.Routes) {
-				got = append(got, r.IncludeUsageByPath)
-			}
-			if fmt.Sprint(got) != tt.want {
-				t.Errorf("got %v, want %s", got, tt.want)
-			}
-		})
-	}
-}
-
 func TestTokenPrices_WarnOfFreeCallsBelowARoute(t *testing.T) {
 	t.Parallel()
 	const (
@@ -166,7 +137,7 @@ func TestTokenPrices_WarnOfFreeCallsBelowARoute(t *testing.T) {
 				t.Errorf("got %q; want a warning: %v, with the advice of an exact route: %v", got, tt.warns, tt.exact)
 			}
 			if len(found) > 0 && found[0].Refused {
-				t.Error("the edition would refuse it")
+				t.Error("it is an error")
 			}
 		})
 	}

@@ -25,7 +25,6 @@ func (c Config) Validate() error {
 
 func (c *Config) problems() []tomlfile.Problem {
 	v := validator{c: c}
-	v.edition()
 	v.general()
 	v.onFailure()
 	v.between("restore_shares_after", v.c.RestoreSharesAfter, 0, maxRestoreSharesAfter)

@@ -2,15 +2,16 @@ package datadir
 
 const lastRunFile = "lastrun.json"
 
-// LastRun is what a node remembers of its configuration. With it, the edition tells new mistakes from those that already run.
+// LastRun is what a node remembers of its configuration. With it, the node tells new mistakes from those that already run.
 type LastRun struct {
 	Version int `json:"version"`
+	// Edition is 0 if the node has run with the open defaults of 0.15.0 or earlier.
 	Edition int `json:"edition"`
 	// Settings is the version of the live settings that was in force.
 	Settings uint64 `json:"settings"`
 	// Sections has a digest of each live section that the node took from its own configuration.
 	Sections map[string]string `json:"sections"`
-	// Findings identifies the findings that the edition would have refused, and those that are logged once. It is sorted.
+	// Findings identifies the findings that would have been refused, and those that are logged once. It is sorted.
 	Findings []string `json:"findings"`
 }
 

@@ -28,10 +28,8 @@ type joinRequest struct {
 	Keys [][]byte `cbor:"47,keyasint,omitempty"`
 	// Name is the node's configured name, or "" if it uses the host name.
 	Name string `cbor:"63,keyasint,omitempty"`
-	// Edition is the edition of its configuration, or 0 for none.
+	// Edition is [peer.Edition]. Only leaders of 0.15.0 read it. They also read the number 151, which must not be used again.
 	Edition int `cbor:"150,keyasint,omitempty"`
-	// Rejoins is true if it was a member until its last stop, and has left under leave_on_stop.
-	Rejoins bool `cbor:"151,keyasint,omitempty"`
 }
 
 // joinReply is the leader's answer.
@@ -40,8 +38,6 @@ type joinReply struct {
 	Servers   []datadir.Member `cbor:"2,keyasint"`
 	Infos     []peer.Addr      `cbor:"3,keyasint"`
 	Index     uint64           `cbor:"4,keyasint"` // the caller is up to date once it has applied this
-	// MissingEdition is not 0 if the caller is refused, because it lacks this edition. All other fields are then empty.
-	MissingEdition int `cbor:"150,keyasint,omitempty"`
 }
 
 // RemoveRequest asks the leader to take a node out of the configuration.

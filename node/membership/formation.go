@@ -347,9 +347,6 @@ func (j *joiner) ask(ctx context.Context, req func() joinRequest) (joinReply, er
 		}
 		for _, target := range targets {
 			reply, err := j.askOne(ctx, target.Address, req())
-			if reply.MissingEdition != 0 {
-				return joinReply{}, editionError(reply.MissingEdition)
-			}
 			if err == nil {
 				j.learn(reply)
 				return reply, nil

@@ -152,7 +152,7 @@ func (ms *Membership) Find(ctx context.Context) (Found, error) {
 		ms.log.Info("the cluster exists already: joining it")
 	}
 	reply, err := ms.joiner.ask(ctx, func() joinRequest {
-		return ms.joinRequest(joinRequest{Rejoins: rejoin != nil})
+		return ms.joinRequest(joinRequest{})
 	})
 	if err != nil {
 		return Found{}, err
@@ -284,10 +284,6 @@ func (ms *Membership) serveJoin(ctx context.Context, caller string, req joinRequ
 	case known && servers[at].Voter:
 	case !req.Voter && known:
 	case !req.Voter:
-		if edition := ms.missingEdition(ctx, servers, req); edition != 0 {
-			ms.log.Warn("node not taken in, because it lacks the edition", "address", req.Address, "edition", edition)
-			return refuseEdition(edition, req)
-		}
 		if err := ms.nameFree(ctx, servers, req.Name); err != nil {
 			return joinReply{}, err
 		}
@@ -348,7 +344,7 @@ var errSealing = fmt.Errorf("%w: secrets at rest may still be sealed under a key
 func (ms *Membership) joinRequest(req joinRequest) joinRequest {
 	ring := ms.sealer.Ring()
 	req.Address, req.Key, req.Keys, req.Level = ms.network.Self().Peer, ring.Configured().Fingerprint(), ring.Fingerprints(), state.Level
-	req.Name, req.Edition = ms.chosenName(), ms.cfg.Edition
+	req.Name, req.Edition = ms.chosenName(), peer.Edition
 	return req
 }
 

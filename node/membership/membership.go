@@ -17,8 +17,6 @@
 // and has responded for membership.stabilization_time without a break. Every step can be repeated after a crash. The node
 // becomes ready only after these steps, so an operator who replaces nodes one by one can wait for /readyz.
 //
-// A new node must have the edition that all members have (edition.go).
-//
 // # Votes
 //
 // Votes follow the healthy nodes (votes.go). A voter that stops or is unresponsive is demoted if membership.min_voters remain. The log

@@ -75,6 +75,14 @@ func SignUp(t *testing.T, m *Member, name string) User {
 	return User{ID: a.User.ID, Name: name, Org: a.Organization.ID, Token: a.Token}
 }
 
+// SignUpSeller is SignUp for a user whose personal organization is a seller, so that its keys have their own owners.
+func SignUpSeller(t *testing.T, m *Member, name string) User {
+	t.Helper()
+	u := SignUp(t, m, name)
+	Exchange(t, "POST", AdminURL(m)+"/organizations/"+u.Org+"/seller", "", map[string]bool{"seller": true}, nil, 200)
+	return u
+}
+
 // PublicURL returns the URL of a member's public listener.
 func PublicURL(m *Member) string { return "http://" + m.Node.HTTPAddr().String() }
 

@@ -191,6 +191,7 @@ func (c *Cluster) add() *Member {
 	cfg.HTTP.DrainDelay = 0
 	cfg.HTTP.DrainTimeout = node.Duration(Stall)
 	cfg.Admin.Listen = ""
+	cfg.Auth.Registration, cfg.Scopes.SelfService = "open", []string{"*"} // tests get their accounts and keys by registering
 	cfg.Gossip.Listen = net.JoinHostPort(c.host, "0")
 	cfg.Raft.HeartbeatTimeout, cfg.Raft.ElectionTimeout = node.Duration(RaftTimeout), node.Duration(RaftTimeout)
 	// A stall must not reach these bounds. A test of one of them sets it itself.

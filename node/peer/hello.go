@@ -62,9 +62,13 @@ type Hello struct {
 	ListsOnlyItself bool `cbor:"57,keyasint,omitempty"`
 	// AwaitsAnswers is true if the node is stopping, and waits for running requests.
 	AwaitsAnswers bool `cbor:"140,keyasint,omitempty"`
-	// Edition is the edition of the node's configuration, or 0 for none.
+	// Edition is the constant [Edition], or 0 from a node of 0.15.0 without `edition = 2027`.
 	Edition int `cbor:"150,keyasint,omitempty"`
 }
+
+// Edition tells nodes of 0.15.0 that a node or a backup has the defaults of their `edition = 2027`. If they have that line, they refuse a
+// joiner that does not report it.
+const Edition = 2027
 
 // TakesEntries reports whether the node's disks can store new entries of the log.
 func (h *Hello) TakesEntries() bool { return h.Storage < SpaceCritical }

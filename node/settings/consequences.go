@@ -75,7 +75,7 @@ func (lv *Live) change(before, after *config.Config, timeout time.Duration) (cha
 func (lv *Live) PreviewSelfService(list []string) ([]string, error) {
 	before := &lv.now.Load().live.Config
 	after := *before
-	after.Scopes.SelfService = &list
+	after.Scopes.SelfService = list
 	change, err := lv.change(before, &after, changeTimeout)
 	if err != nil {
 		return nil, err

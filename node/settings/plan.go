@@ -17,7 +17,7 @@ import (
 type Change struct {
 	Source string // the document's name in messages
 	Text   string
-	// Restores is the version that a rollback brings back, or nil. The edition never refuses a rollback.
+	// Restores is the version that a rollback brings back, or nil. A rollback is never refused.
 	Restores *uint64
 	// Prune means that the caller agrees to what the document removes.
 	Prune bool
@@ -72,7 +72,7 @@ func (lv *Live) plan(c Change) (plan planned, err error) {
 	plan.SettingsPlan = adminapi.SettingsPlan{
 		Version: newest.Version, Same: newest.Version > 0 && newest.Text == c.Text && newest.Templates == next.Templates(),
 		Changes: before.Config.LiveChanges(&next.Config), Notes: []string{},
-		Removed: removal.Keys, NeedsPrune: removal.Keys != nil && base.Edition != 0 && c.Restores == nil,
+		Removed: removal.Keys, NeedsPrune: removal.Keys != nil && c.Restores == nil,
 	}
 	config.MarkDefaults(plan.Changes, plan.before, plan.after)
 	// A finding is left out only if it is about the node's own configuration and holds already.

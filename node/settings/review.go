@@ -62,12 +62,12 @@ func (lv *Live) logFindings(found []config.Finding) {
 	}
 }
 
-// CheckFounding returns an error if the edition refuses the configuration with which this node is about to found a cluster.
+// CheckFounding returns an error if a finding forbids the configuration with which this node is about to found a cluster.
 func (lv *Live) CheckFounding() error {
 	return config.RefuseFounding(new(lv.settingsBase()), lv.findings())
 }
 
-// CheckReload runs the checks on the node's edited configuration. It returns an error if the edition would refuse a start with it.
+// CheckReload runs the checks on the node's edited configuration. It returns an error if a start with it would be refused.
 func (lv *Live) CheckReload(next config.Config) error {
 	lv.findings() // the record must be up to date
 	in, running := lv.inputs()
@@ -88,11 +88,8 @@ func (lv *Live) CheckReload(next config.Config) error {
 	return nil
 }
 
-// Tolerated returns a note for each finding that the edition accepts only because it is not new. Without the edition, it returns nil.
+// Tolerated returns a note for each finding that is accepted only because it is not new.
 func (lv *Live) Tolerated() (notes []string) {
-	if lv.settingsBase().Edition == 0 {
-		return nil
-	}
 	for _, f := range config.Abridged(lv.findings()) {
 		if f.Refused {
 			notes = append(notes, config.Tolerated(f))

@@ -95,7 +95,7 @@ type Live struct {
 	fileFailure atomic.Pointer[error] // see FileFailure
 }
 
-// New returns a Live that starts with the newest stored settings. It fails if the edition refuses an edit of the node's configuration.
+// New returns a Live that starts with the newest stored settings. It fails if an edit of the node's configuration is refused.
 func New(c Config) (*Live, error) {
 	lv := &Live{
 		log: c.Log, fsm: c.FSM, limits: c.Limits, api: c.API, base: c.Node, data: c.Data, overridden: c.Data.OverriddenConfig(),

@@ -94,7 +94,7 @@ func (c *Cluster) LimitOwners(ctx context.Context, limits []Limit) error {
 
 // ApplyLimits applies live settings, which are given as TOML.
 func (c *Cluster) ApplyLimits(ctx context.Context, settings string) error {
-	if err := c.command(ctx, strings.NewReader(settings), "settings", "apply", "--yes"); err != nil {
+	if err := c.command(ctx, strings.NewReader(settings), "settings", "apply", "--yes", "--prune"); err != nil {
 		return fmt.Errorf("apply the limits: %w", err)
 	}
 	return nil

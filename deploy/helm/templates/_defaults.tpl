@@ -1,11 +1,10 @@
 {{- /*
-sluice.defaults is a JSON object of variables: the values of `sluice init` that neither config nor env sets. They are not in
-node.toml, because TOML would not let config open the table auth again.
+sluice.defaults is a JSON object of variables: the values of `sluice init` that neither config nor env sets.
 */}}
 {{- define "sluice.defaults" -}}
 {{- $env := include "sluice.variables" . | fromJson }}
 {{- $config := fromToml .Values.config }}
-{{- $safe := dict "auth.registration" "closed" "auth.max_session_age" "720h" "leave_on_stop" "true" "restrict_local_operators" "true" "restore_shares_after" "1m" }}
+{{- $safe := dict "leave_on_stop" "true" "restore_shares_after" "1m" }}
 
 {{- /* Like init, leave all other hosts to the upstream, if there is one. */}}
 {{- $service := printf "sluice.%s" .Release.Namespace }}
@@ -19,13 +18,8 @@ node.toml, because TOML would not let config open the table auth again.
 
 {{- $variables := dict }}
 {{- range $setting, $value := $safe }}
-{{- $variable := print "SLUICE_" (replace "." "__" $setting | upper) }}
-{{- $path := splitList "." $setting }}
-{{- $table := $config }}
-{{- range initial $path }}
-{{- $table = get $table . | default dict }}
-{{- end }}
-{{- if not (or (hasKey $env $variable) (hasKey $table (last $path))) }}
+{{- $variable := print "SLUICE_" (upper $setting) }}
+{{- if not (or (hasKey $env $variable) (hasKey $config $setting)) }}
 {{- $_ := set $variables $variable $value }}
 {{- end }}
 {{- end }}

@@ -262,7 +262,7 @@ type world struct {
 }
 
 func newWorld(t *testing.T) *world {
-	w := &world{node: editionNode(t)}
+	w := &world{node: plainNode(t)}
 	for range 2 {
 		application := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
 			fmt.Fprint(out, r.Header.Get("X-Route"), " ", strings.TrimSuffix(r.URL.Path, "/"))

@@ -13,11 +13,11 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// editionNode returns the configuration of a node with the edition, and without routes.
-func editionNode(tb testing.TB) config.Config {
+// plainNode returns the configuration of a node without routes.
+func plainNode(tb testing.TB) config.Config {
 	tb.Helper()
 	cfg, err := config.Load("", []string{
-		"SLUICE_EDITION=2027", "SLUICE_INITIAL_MEMBERS=127.0.0.1:7100", "SLUICE_PEER__LISTEN=127.0.0.1:7100", "SLUICE_DATA_DIR=" + tb.TempDir(),
+		"SLUICE_INITIAL_MEMBERS=127.0.0.1:7100", "SLUICE_PEER__LISTEN=127.0.0.1:7100", "SLUICE_DATA_DIR=" + tb.TempDir(),
 		"SLUICE_SECRETS__CLUSTER=" + secret.New(), "SLUICE_SECRETS__KEY=" + secret.New(),
 	})
 	if err != nil {
@@ -75,7 +75,7 @@ func TestBypass_Findings(t *testing.T) {
 	}
 	rule := func(fields string) string { return `, rules = [{ methods = ["*"], ` + fields + ` }]` }
 	paidAdmin := monthly("q", "routes = ['admin']")
-	node := editionNode(t)
+	node := plainNode(t)
 	// Each finding is "route, guarded route, kind: request".
 	for name, test := range map[string]struct{ text, want string }{
 		"a route below drops scopes":   {routeList(app+plain, admin+staff, export+plain), "export admin scopes: GET /admin/export"},
@@ -162,7 +162,7 @@ func TestBypass_Findings(t *testing.T) {
 			request, _, _ := strings.Cut(f.Cause, " reaches")
 			got = append(got, strings.ReplaceAll(strings.TrimPrefix(f.Subject, "bypass "), `"`, "")+": "+request)
 			if !f.Refused {
-				t.Errorf("%s: the edition does not refuse %s", name, f)
+				t.Errorf("%s: %s is not refused", name, f)
 			}
 		}
 		if text := strings.Join(got, "; "); text != test.want {
@@ -173,7 +173,7 @@ func TestBypass_Findings(t *testing.T) {
 
 func TestBypass_Messages(t *testing.T) {
 	t.Parallel()
-	node := editionNode(t)
+	node := plainNode(t)
 	for text, want := range map[string]string{
 		routeList(app+plain, admin+staff+onA): `GET other.example/admin reaches your application through app, without the scopes of admin. ` +
 			`Remove admin's host. If your application itself tells hosts apart, write bypasses = ["admin"] in app.`,
@@ -192,7 +192,7 @@ func TestBypass_Messages(t *testing.T) {
 // bypasses would end such a finding too, but a forward-auth proxy's site then stops protecting the guarded route.
 func TestBypass_AdviceForTwoApplications(t *testing.T) {
 	t.Parallel()
-	node := editionNode(t)
+	node := plainNode(t)
 	for _, tt := range []struct{ name, broad, narrow string }{
 		{"the weaker route has the host", `path = "/"` + staff, `path = "/"` + public},
 		{"the guarded route has the host", `path = "/"` + public, `path = "/"` + staff},
@@ -219,7 +219,7 @@ func TestBypass_AdviceForTwoApplications(t *testing.T) {
 func TestBypass_AdviceForARouteThatNeedsItsRules(t *testing.T) {
 	t.Parallel()
 	const plans, models = `plans = ["p1", "p2"]`, `name = "models", path = "/v1/models", exact = true` + toApp
-	node := editionNode(t)
+	node := plainNode(t)
 	for _, tt := range []struct{ sold, own, parent string }{
 		{"POST", `methods = ["GET"], cost = 0`, ""},
 		{"POST", `methods = ["GET"], cost = 0`, `, parent = "app"`},
@@ -241,7 +241,7 @@ func TestBypass_AdviceForARouteThatNeedsItsRules(t *testing.T) {
 
 func TestBypass_StaysTheSameFinding(t *testing.T) {
 	t.Parallel()
-	node := editionNode(t)
+	node := plainNode(t)
 	subjects := func(text string) (list []string) {
 		for _, f := range bypasses(applied(t, node, text)) {
 			list = append(list, f.Subject)
@@ -261,7 +261,7 @@ func TestFindings_RulesThatMislead(t *testing.T) {
 	t.Parallel()
 	const bound = "auth.issuers = [{ issuer = 'https://staff.example', audience = 'api', routes = ['admin'], require = { groups = 'sre' } }]\n"
 	const everyKey, headFirst = "but also every API key", "put the rule for HEAD first"
-	node := editionNode(t)
+	node := plainNode(t)
 	for text, want := range map[string]string{
 		bound + routeList(app+plain, admin+plain): everyKey,
 		bound + routeList(app+plain, admin+staff): "",
@@ -303,7 +303,7 @@ func BenchmarkBypass(b *testing.B) {
 			for i := 0; len(text)+len(entry(i))+len(",]") <= state.MaxSettingsText; i++ {
 				text += entry(i) + ","
 			}
-			live := applied(b, editionNode(b), text+"]")
+			live := applied(b, plainNode(b), text+"]")
 			set, err := live.Config.Compile()
 			if err != nil {
 				b.Fatal(err)

@@ -42,7 +42,7 @@ func TestCrossings_ShowARequestAndTheCure(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			node := editionNode(t)
+			node := plainNode(t)
 			if tt.allow {
 				node.RoutesDefault = "allow"
 			}
@@ -77,7 +77,7 @@ func BenchmarkCompareSites(b *testing.B) {
 		host := fmt.Sprintf(`host = "t%d.example", `, i)
 		entries = append(entries, host+fmt.Sprintf(`name = "app%d", path = "/"`, i)+plain, host+fmt.Sprintf(`name = "docs%d", path = "/docs"`, i)+public)
 	}
-	set, err := applied(b, editionNode(b), routeList(entries...)).Config.Compile()
+	set, err := applied(b, plainNode(b), routeList(entries...)).Config.Compile()
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -20,10 +20,8 @@ func (r *Entry) modelSettings() []setting {
 	return []setting{{"upstream_headers", r.UpstreamHeaders}, {"errors", r.Errors}, {"tag_header", r.TagHeader}, {"tag_field", r.TagField}}
 }
 
-// IncludeUsageByPath sets [authapi.Route.IncludeUsageByPath] for a route that leaves out include_usage. No written value means that.
-func IncludeUsageByPath(r *Entry, on bool) { r.usageByPath = on }
-
-func (r *Entry) asksByPath() bool { return r.usageByPath && r.gateway() && !r.IncludeUsage }
+// asksByPath reports whether the route has the default of include_usage, which no written value means.
+func (r *Entry) asksByPath() bool { return r.gateway() && !r.IncludeUsage && !r.wroteNoUsage }
 
 func (v *Checker) modelSettings(key string, r *Entry) {
 	if !r.gateway() {

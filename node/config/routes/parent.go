@@ -88,7 +88,7 @@ func (r *Entry) inheritedNames() (names []string) {
 }
 
 // Tables returns the routes for a TOML encoder. They lack what would mean something else if it were written: some inherited settings,
-// and the edition's default of include_usage.
+// and the default of include_usage.
 func Tables(list []Entry) []any {
 	tables := make([]any, len(list))
 	for i, r := range list {

@@ -55,7 +55,7 @@ cors.origins = ["https://b.example"]
 
 func TestParent_TakesWhatIsOmitted(t *testing.T) {
 	t.Parallel()
-	live := applied(t, editionNode(t), family)
+	live := applied(t, plainNode(t), family)
 	list := routes.API(live.Config.Routes)
 	export := list[1]
 	export.Name, export.PathPrefix, export.Parent, export.Bypasses = "export", "/admin/export", "admin", nil
@@ -72,7 +72,7 @@ func TestParent_TakesWhatIsOmitted(t *testing.T) {
 	if live.Level() != state.Level12 {
 		t.Errorf("got level %d, want 12", live.Level())
 	}
-	if got := applied(t, editionNode(t), routeList(app+plain+", bypasses = []")).Level(); got != state.Level12 {
+	if got := applied(t, plainNode(t), routeList(app+plain+", bypasses = []")).Level(); got != state.Level12 {
 		t.Errorf("bypasses has level %d, want 12", got)
 	}
 }
@@ -118,6 +118,7 @@ func TestParent_ShownSettingsMeanTheSame(t *testing.T) {
 		t.Fatal(err)
 	}
 	read, err := config.Load(write(t, shown.String()), nil)
+	cfg.Routes = routes.WithPlaces(cfg.Routes)
 	if err != nil || !read.Equal(cfg) {
 		t.Errorf("config show gives %v, and changes %v:\n%s", err, cfg.Differences(read), &shown)
 	}
@@ -130,7 +131,7 @@ func TestParent_ShownSettingsMeanTheSame(t *testing.T) {
 
 func TestParent_Problems(t *testing.T) {
 	t.Parallel()
-	node := editionNode(t)
+	node := plainNode(t)
 	const top, tenant = `path = "/admin", exact = true`, `name = "admin", path = "/t/{id}"` + plain
 	for text, want := range map[string]string{
 		routeList(export + ofAdmin):                                                        `routes[0].parent: "admin" is not the name of a route`,
@@ -157,7 +158,7 @@ func TestParent_Problems(t *testing.T) {
 func TestParent_IssuersRoutes(t *testing.T) {
 	t.Parallel()
 	const issuer = "auth.issuers = [{ issuer = 'https://staff.example', audience = 'api', routes = ['admin'] }]\n"
-	set, err := applied(t, editionNode(t), issuer+routeList(app+plain, admin+plain, export+ofAdmin, `path = "/admin/export/a", parent = "export"`,
+	set, err := applied(t, plainNode(t), issuer+routeList(app+plain, admin+plain, export+ofAdmin, `path = "/admin/export/a", parent = "export"`,
 		`name = "own", path = "/admin/own"`+ofAdmin+plain, `path = "/admin/own/a", parent = "own"`)).Config.Compile()
 	if err != nil {
 		t.Fatal(err)
@@ -185,7 +186,7 @@ func startShop(t *testing.T, text string) *shop {
 		w.Header().Set("X-Path", r.RequestURI)
 	}))
 	t.Cleanup(application.Close)
-	live, err := applied(t, editionNode(t), strings.ReplaceAll(text, "http://app", application.URL)).Config.APILive()
+	live, err := applied(t, plainNode(t), strings.ReplaceAll(text, "http://app", application.URL)).Config.APILive()
 	if err != nil {
 		t.Fatal(err)
 	}

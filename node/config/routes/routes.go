@@ -45,11 +45,11 @@ type Entry struct {
 	// AllowedNetworks is nil for all addresses. It is a pointer, because an empty list is an error and must not be shown.
 	AllowedNetworks *[]string `toml:"allowed_networks" level:"11"`
 	// Credentials are the places in which Sluice looks for a credential; see [authapi.Route].
-	Credentials    []string `toml:"credentials" level:"1"`
-	emptyMeansNone bool     // see HonorEmptyCredentials
-	Cookies        bool     `toml:"cookies" level:"1"` // a session's cookie is a credential too
-	Upstream       string   `toml:"upstream" level:"1"`
-	Upstreams      []string `toml:"upstreams" level:"1"` // several in place of one, in turn
+	Credentials        []string `toml:"credentials" level:"1"`
+	wroteNoCredentials bool     // the route has `credentials = []`
+	Cookies            bool     `toml:"cookies" level:"1"` // a session's cookie is a credential too
+	Upstream           string   `toml:"upstream" level:"1"`
+	Upstreams          []string `toml:"upstreams" level:"1"` // several in place of one, in turn
 
 	Sticky         bool              `toml:"sticky" level:"8"`           // each caller stays with one of Upstreams
 	UpstreamCAFile string            `toml:"upstream_ca_file" level:"1"` // PEM; "": the system's
@@ -74,7 +74,7 @@ type Entry struct {
 	TagHeader       string `toml:"tag_header" level:"5"`
 	TagField        string `toml:"tag_field" level:"5"`
 	IncludeUsage    bool   `toml:"include_usage" level:"7"`
-	usageByPath     bool   // see IncludeUsageByPath
+	wroteNoUsage    bool   // the route has `include_usage = false`
 
 	CancelOnDisconnect bool `toml:"cancel_on_disconnect" level:"8"`
 }
@@ -166,7 +166,9 @@ func (r *Entry) Fill(key string, origins *tomlfile.Origins) {
 			*list = []string{}
 		}
 	}
-	r.emptyMeansNone = r.emptyMeansNone && r.wroteEmptyCredentials(key, origins)
+	wrote := func(name string) bool { return origins != nil && !origins.Omitted(key+"."+name) }
+	r.wroteNoCredentials = len(r.Credentials) == 0 && wrote("credentials")
+	r.wroteNoUsage = r.gateway() && !r.IncludeUsage && wrote("include_usage")
 	if r.Rules == nil {
 		r.Rules = []Rule{}
 	}

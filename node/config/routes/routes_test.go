@@ -114,7 +114,7 @@ rules = [{ methods = ["*"], anonymous = true }]
 	got[0].UpstreamCA = nil
 	want := []authapi.Route{{
 		Name: "all", PathPrefix: "/all", Upstreams: []string{"https://a:1/v1", "https://b"}, StripPrefix: true,
-		Credentials: []string{"x-api-key"}, PreserveHost: true, Sticky: true,
+		Credentials: []string{"x-api-key"}, PreserveHost: true, Sticky: true, IncludeUsageByPath: true,
 		ConnectTimeout: time.Second, Timeout: 2 * time.Second, IdleTimeout: 3 * time.Second, MaxBodyBytes: 4, MaxAnswerBytes: 5, MaxRequests: 6,
 		Retries: -1, MaxFails: 7, EjectTime: 8 * time.Second, WebSocket: true, WebSocketIdleTimeout: 9 * time.Second, MaxWebSockets: 10,
 		CORS: &authapi.RouteCORS{
@@ -123,7 +123,7 @@ rules = [{ methods = ["*"], anonymous = true }]
 		},
 		Rules: []authapi.RouteRule{{Methods: []string{"GET"}, Scopes: []string{}, Cost: 1}},
 	}, {
-		Name: "none", PathPrefix: "/none", Upstream: "http://a", Upstreams: []string{}, Credentials: []string{},
+		Name: "none", PathPrefix: "/none", Upstream: "http://a", Upstreams: []string{}, Credentials: []string{}, IncludeUsageByPath: true,
 		ConnectTimeout: 5 * time.Second, Timeout: 2 * time.Second, IdleTimeout: 2 * time.Second, MaxBodyBytes: 1 << 20, MaxRequests: 1024,
 		Retries: 2, MaxFails: 3, EjectTime: 10 * time.Second, WebSocketIdleTimeout: 5 * time.Minute, MaxWebSockets: 1000,
 		Rules: []authapi.RouteRule{{Methods: []string{"*"}, Scopes: []string{}, Anonymous: true, Cost: 1}},

@@ -11,7 +11,7 @@ type Finding struct {
 	Cause   string // what happens, for people. It names the setting itself
 	Cure    string // what to do; "" if the finding only informs
 
-	// Refused means that the edition refuses the finding if it is new. Without the edition, every finding is a warning.
+	// Refused means that the finding is an error if it is new.
 	Refused bool
 	// Subject tells whether two versions of the settings have the same finding. So it has names, and no positions or limits.
 	// It is required if Refused or Once is set.

@@ -151,12 +151,8 @@ func describe(h backupfile.Header) string {
 	if !h.UsageCompleteUntil.IsZero() {
 		usage = "usage complete until " + h.UsageCompleteUntil.Format(time.RFC3339)
 	}
-	release := h.Version
-	if h.Edition() != 0 {
-		release += fmt.Sprint(" with edition ", h.Edition())
-	}
 	return fmt.Sprintf("cluster %s (%s) at index %d, %s by %s, Sluice %s, %s, %s",
-		h.Cluster, h.ClusterID, h.Index, h.CreatedAt.Format(time.RFC3339), h.NodeID, release, usage, encrypted)
+		h.Cluster, h.ClusterID, h.Index, h.CreatedAt.Format(time.RFC3339), h.NodeID, h.Version, usage, encrypted)
 }
 
 type backupVerifyCommand struct {

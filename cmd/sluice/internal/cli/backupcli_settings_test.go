@@ -34,7 +34,7 @@ func (o operatorAt) applySettings(text string) {
 	o.t.Helper()
 	path := filepath.Join(o.t.TempDir(), "settings.toml")
 	nodetest.WriteFiles(o.t, map[string][]byte{path: []byte(text)})
-	o.must("settings apply --yes " + path)
+	o.must("settings apply --yes --prune " + path)
 }
 
 // createKey returns the id and the secret of a new key.

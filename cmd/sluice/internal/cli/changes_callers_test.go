@@ -42,7 +42,7 @@ func (s *shop) warnings(credential, method, path, body string, headers ...string
 func TestChanges_OnlySellersAreWarned(t *testing.T) {
 	t.Parallel()
 	s := openShop(t, startShopNode(t), 0)
-	s.run("settings apply --yes " + s.file(strings.Replace(shopSettings, `, plans = ["free"]`, "", 1))) // opens app to everybody
+	s.run("settings apply --yes --prune " + s.file(strings.Replace(shopSettings, `, plans = ["free"]`, "", 1))) // opens app to everybody
 	stranger := nodetest.SignUp(t, s.member, "stranger")
 	s.name("STRANGE", stranger.Org)
 	_, strangersKey := s.post(stranger.Token, "api-keys", `{"name": "k", "organization_id": "STRANGE", "scopes": ["*"]}`)
@@ -53,7 +53,7 @@ func TestChanges_OnlySellersAreWarned(t *testing.T) {
 		facts, routes   bool
 	}{
 		"an admin":                         {s.bob.Token, "ORG", true, true},
-		"an admin's personal organization": {s.bob.Token, "PERSONAL", true, true},
+		"an admin's personal organization": {s.bob.Token, "PERSONAL", true, false}, // it is one owner, so its keys skip no quota,
 		"the backend":                      {s.backend, "ORG", true, false},
 		"a customer":                       {s.do(manager + "--owner acme"), "ORG", false, false},
 		"a test key":                       {s.do(manager + "--environment test"), "ORG", false, false},
@@ -91,7 +91,7 @@ func TestChanges_OnlySellersAreWarned(t *testing.T) {
 func TestChanges_CustomerLearnsOfAColleaguesKeys(t *testing.T) {
 	t.Parallel()
 	s := openShop(t, startShopNode(t), 0)
-	s.run("settings apply --yes " + s.file(strings.Replace(shopSettings, `, plans = ["free"]`, "", 1))) // a viewer can write to app
+	s.run("settings apply --yes --prune " + s.file(strings.Replace(shopSettings, `, plans = ["free"]`, "", 1))) // a viewer can write to app
 	boss, colleague := nodetest.SignUp(t, s.member, "boss"), nodetest.SignUp(t, s.member, "colleague")
 	team, _ := s.post(boss.Token, "organizations", `{"name": "team"}`)
 	member := "organizations/" + team + "/members/" + colleague.ID

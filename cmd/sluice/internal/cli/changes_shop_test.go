@@ -38,7 +38,7 @@ func startShopNode(t *testing.T) *warnedNode {
 		cfg.Auth.Invitations = true
 	})).Members[0]
 	n := &warnedNode{t: t, member: m, variables: []string{"SLUICE_ADMIN=http://" + m.Node.AdminAddr().String()}}
-	n.run("settings apply --yes " + n.file(shopSettings))
+	n.run("settings apply --yes --prune " + n.file(shopSettings))
 	return n
 }
 

@@ -31,6 +31,8 @@ type checkSample struct {
 	// before has the versions that are applied first. If it is not nil, the check compares versions, so only a change has its inputs.
 	before []string
 	edited string // node.toml after the apply; "" leaves it
+	// refused means that live is an error.
+	refused bool
 }
 
 const (
@@ -73,7 +75,7 @@ var checkSamples = map[string]checkSample{
 			"token_url = 'https://127.0.0.1:1'\nuserinfo_url = 'https://127.0.0.1:1'\njwks_url = 'https://127.0.0.1:1'",
 	},
 	"a listener trusts every caller":            {says: "whoever reaches it is trusted", file: "grpc.listen = ':0'"},
-	"every user of this machine is an operator": {says: "can take over any account"},
+	"every user of this machine is an operator": {says: "can take over any account", file: "restrict_local_operators = false"},
 	"a route may surprise":                      {says: "proxies log queries", live: sampleRoute + "credentials = ['query:key']"},
 	"routes turn the console off": {
 		says: "(/console) is off", before: []string{}, live: strings.Replace(sampleRoute, "['*']", "['*'], anonymous = true", 1),
@@ -85,15 +87,14 @@ var checkSamples = map[string]checkSample{
 			"[[routes]]\nname = 'www'\nhost = 'www.example'\npath = '/'\nrules = [{ methods = ['*'], anonymous = true }]\n",
 	},
 	"a route leads around a guard": {
-		says: "reaches your application through app, without the scopes of",
+		says: "reaches your application through app, without the scopes of", refused: true,
 		live: sampleRoute + "[[routes]]\npath = '/'\nrules = [{ methods = ['*'], scopes = ['admin:write'] }]\n",
 	},
 	"strangers can get in": {
 		says: "can add any user to an organization", file: "auth.registration = 'closed'", live: "auth.registration = 'open'",
 	},
 	"accounts have other scopes than it seems": {
-		says: "every account has every scope in its personal organization, and so passes routes[0] (/app)",
-		file: "auth.registration = 'closed'", live: strings.Replace(sampleRoute, "['*']", "['*'], scopes = ['admin:write']", 1),
+		says: "Sluice knows no such resource", live: "scopes.self_service = ['nothing:read']",
 	},
 	"a route takes other tokens than it seems to": {
 		says: "but also every API key and user", live: sampleRoute + sampleIssuer + "routes = ['app']\nrequire.team = 'ours'",
@@ -102,15 +103,16 @@ var checkSamples = map[string]checkSample{
 		// With pasted keys, the node does not ask the issuer for them.
 		says: "to others too", live: "[[auth.issuers]]\nissuer = 'https://gitlab.com'\naudience = 'api'\nrequire.ref = 'main'\njwks = '" + sampleKey + "'",
 	},
-	"a pasted key cannot be used": {says: "key 2 of the issuer", live: sampleIssuer + "jwks = '[" + sampleKey + ", {}]'"},
+	"a pasted key cannot be used": {says: "key 2 of the issuer", refused: true, live: sampleIssuer + "jwks = '[" + sampleKey + ", {}]'"},
 	"allowed networks contain a proxy": {
 		says: "overlaps 10.0.0.0/8 in trusted_proxies", file: "trusted_proxies = ['10.0.0.0/8']", live: sampleRoute + "allowed_networks = ['10.1.0.0/16']",
 	},
 	"requests reach the node unprotected": {says: "match no route", file: "routes_default = 'allow'"},
 	"a claim proves nothing":              {says: "which users can edit", live: sampleIssuer + "claims.plan = 'user_metadata.plan'"},
-	"users cannot verify their addresses": {says: "whoever registers is locked", file: "auth.require_verified_email = true"},
+	"users cannot verify their addresses": {says: "whoever registers is locked", file: "auth = { require_verified_email = true, registration = 'open' }"},
 	"new accounts are locked until they are verified": {
-		says: "[mail] is set, so whoever registers", file: "public_url = 'https://a.example'\nmail = { url = 'smtp://127.0.0.1:1', from = 'a@a.example' }",
+		says: "[mail] is set, so whoever registers",
+		file: "auth.registration = 'open'\npublic_url = 'https://a.example'\nmail = { url = 'smtp://127.0.0.1:1', from = 'a@a.example' }",
 	},
 	"sticky callers move": {
 		says: "About 50 % of the callers", before: []string{sampleRoute + "sticky = true"},
@@ -149,7 +151,8 @@ var checkSamples = map[string]checkSample{
 		says: "cost_default is not set", live: sampleRoute + samplePolicy + "by = ['key']\nroutes = ['app']\ncost_fields = ['usage.total_tokens']",
 	},
 	"a request pays a price that nobody wrote": {
-		says: "a tag without a row in prices", live: sampleRoute + samplePolicy + "by = ['key']\nprices = [{ tags = ['large'], cost = 2 }]",
+		says: "a tag without a row in prices", refused: true,
+		live: sampleRoute + samplePolicy + "by = ['key']\nprices = [{ tags = ['large'], cost = 2 }]",
 	},
 	"a free call pays the default cost": {
 		says: "states no tokens", live: "[[routes]]\nname = 'v1'\npath = '/v1'\nupstream = 'http://127.0.0.1:1'\nrules = [{ methods = ['POST'] }]\n" +
@@ -168,10 +171,8 @@ var checkSamples = map[string]checkSample{
 	"limits may be exceeded after a failure": {
 		says: "limits.policies[0] (p) may be exceeded", file: "limits.on_isolation = 'available'", live: samplePolicy + "by = ['key']",
 	},
-	"HTTP/2 lacks HTTPS":               {says: "http.http2 has no effect", file: "http.http2 = true"},
-	"lost shares do not return":        {says: "after a power loss"},
-	"preflights reach the application": {says: "cors.forward_preflights is not set"},
-	"the node has no edition":          {says: "edition is not set"},
+	"HTTP/2 lacks HTTPS":        {says: "http.http2 has no effect", file: "http.http2 = true"},
+	"lost shares do not return": {says: "after a power loss"},
 	"an outdated copy undoes a later change": {
 		says:   "It undoes the later change of limits.user.limit",
 		before: []string{"limits.user.limit = 50", "limits.user.limit = 60"}, live: "# Copied from version 1.\nlimits.user.limit = 50",
@@ -196,6 +197,10 @@ func TestChecks_EveryCallerReportsEach(t *testing.T) {
 			t.Parallel()
 			n := newFileNode(t, "settings_file = 'delivered.toml'\n"+sample.file, sample.variables...)
 			n.writeSampleFiles()
+			if sample.refused {
+				n.start().refuses(&sample)
+				return
+			}
 			if sample.live != "" {
 				n.start()
 				n.reportsChange(&sample)
@@ -252,6 +257,23 @@ func (n *fileNode) writeSampleFiles() {
 	}
 }
 
+// refuses tries the sample's settings as live settings, and in the node's file.
+func (n *fileNode) refuses(sample *checkSample) {
+	n.t.Helper()
+	file := n.write("settings.toml", sample.live)
+	for _, command := range [][]string{{"settings", "diff", file}, {"settings", "apply", file, "--yes"}} {
+		_, stderr, code := n.run("", command...)
+		if code == cli.ExitDone || !strings.Contains(stderr, sample.says) {
+			n.t.Errorf("%v: got the code %d and %q, want a refusal with %q", command, code, stderr, sample.says)
+		}
+	}
+	n.write("node.toml", sample.file+"\n"+sample.live)
+	output, code := n.check()
+	if code != cli.ExitFailed || !strings.Contains(output, sample.says) {
+		n.t.Errorf("config check: got the code %d and %q, want a refusal with %q", code, output, sample.says)
+	}
+}
+
 // reportsChange makes the sample's change with each caller that changes the live settings.
 func (n *fileNode) reportsChange(sample *checkSample) {
 	t := n.t
@@ -272,7 +294,7 @@ func (n *fileNode) reportsChange(sample *checkSample) {
 		t.Fatal(err)
 	}
 	want("the console's call", strings.Join(plan.Notes, "\n"))
-	want("settings apply", n.apply(sample.live))
+	want("settings apply", n.apply(sample.live, "--prune"))
 
 	n.must("settings", "rollback", strconv.Itoa(len(sample.before)), "--yes")
 	n.write("delivered.toml", sample.live)
@@ -287,25 +309,21 @@ func (n *fileNode) reportsChange(sample *checkSample) {
 	})
 }
 
-func TestConfigCheck_PreviewsTheEdition(t *testing.T) {
+func TestConfigCheck_PreviewsTheUpgrade(t *testing.T) {
 	t.Parallel()
-	n := newFileNode(t, "auth.max_session_age = '24h'\n"+sampleRoute).start()
-	output, code := n.check("SLUICE_EDITION=2027")
-	wantText(t, "the preview", output, "edition 2027 changes these values", `~ auth.registration = "open" → "closed"`,
-		"~ restrict_local_operators = false → true", "~ cors.forward_preflights = true → false")
-	if code != cli.ExitDone || strings.Contains(output, "max_session_age") || strings.Contains(output, "edition is not set") {
+	n := newFileNode(t, "auth.max_session_age = '24h'\n"+sampleRoute)
+	if output, _ := n.check(); strings.Contains(output, "upgrade") {
+		t.Errorf("a new node has an upgrade:\n%s", output)
+	}
+	n.start().apply("auth.registration = 'open'")
+	n.forgetLastRun()
+	output, code := n.check()
+	wantText(t, "the preview", output, "upgrade: restrict_local_operators becomes true", "write cors.forward_preflights = true",
+		`that you did not choose: auth.registration = "open"`+"\n")
+	if code != cli.ExitDone || strings.Contains(output, "max_session_age") || strings.Contains(output, "auth.registration becomes") {
 		t.Errorf("code %d, and the preview names what stays:\n%s", code, output)
 	}
-
-	n.apply("auth.registration = 'open'")
-	if output, _ := n.check("SLUICE_EDITION=2027"); strings.Contains(output, "~ auth.registration") {
-		t.Errorf("the preview changes a live value:\n%s", output)
-	}
-
-	n.write("node.toml", "edition = 2027\n"+sampleRoute)
-	output, _ = n.check()
-	wantText(t, "the check before the restart", output, "~ auth.max_session_age")
-	if output, _ := n.start().check(); strings.Contains(output, "edition") {
-		t.Errorf("after the switch, the check still speaks of it:\n%s", output)
+	if output, _ := n.start().check(); strings.Contains(output, "upgrade") {
+		t.Errorf("after the upgrade, the check still speaks of it:\n%s", output)
 	}
 }

@@ -62,7 +62,7 @@ func Main(build shell.Build) int {
 
 type commandLine struct {
 	Dev      devcluster.Command        `cmd:"" group:"start" help:"Run a cluster on this machine, one process per node."`
-	Init     nodecli.InitCommand       `cmd:"" group:"start" help:"Write the configuration and secrets of a node or a cluster, as in: sluice init --edition 2027 --upstream URL."`
+	Init     nodecli.InitCommand       `cmd:"" group:"start" help:"Write the configuration and secrets of a node or a cluster, as in: sluice init --upstream URL."`
 	Key      keycli.Command            `cmd:"" group:"start" help:"Manage API keys, as a user or as an operator."`
 	Why      limitcli.WhyCommand       `cmd:"" group:"start" help:"Explain what happened to a request, or why a caller was refused."`
 	Console  clustercli.ConsoleCommand `cmd:"" group:"start" help:"Print a sign-in link for the admin console."`

@@ -9,7 +9,6 @@ import (
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
 	"sluice/node"
-	"sluice/node/config"
 	"sluice/node/nodetest"
 )
 
@@ -37,13 +36,13 @@ func TestStatus_NamesANodeWithOtherValues(t *testing.T) {
 	}
 }
 
-func TestStatus_NamesOtherEditionsAndProxies(t *testing.T) {
+func TestStatus_NamesOtherProxies(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Generous(i, cfg)
 		cfg.APIHosts = []string{"127.0.0.1", fmt.Sprint("192.0.2.", i)}
 		if i == 1 {
-			cfg.Edition, cfg.TrustedProxies, cfg.PublicURL = config.Edition2027, []string{"192.0.2.9"}, "https://auth.example.com"
+			cfg.TrustedProxies, cfg.PublicURL = []string{"192.0.2.9"}, "https://auth.example.com"
 		}
 	}))
 	var status string
@@ -54,7 +53,7 @@ func TestStatus_NamesOtherEditionsAndProxies(t *testing.T) {
 		}
 		return nil
 	})
-	for _, want := range []string{"edition is none on node1, node3, and 2027 on node2", "public_url", "trusted_proxies on node2 differ"} {
+	for _, want := range []string{"public_url", "trusted_proxies on node2 differ"} {
 		if !strings.Contains(status, want) {
 			t.Errorf("want %q in\n%s", want, status)
 		}

@@ -177,7 +177,7 @@ func TestSettingsApply_SucceedsIfAnEqualCommandCameFirst(t *testing.T) {
 	n := startWarnedNode(t)
 	settings := func(limit int) string { return n.file(fmt.Sprintf("plans.pro.limit = %d\n", limit)) }
 	for _, test := range []struct{ mine, other, code int }{{900, 900, cli.ExitDone}, {901, 902, cli.ExitFailed}} {
-		other := "settings apply --yes " + settings(test.other)
+		other := "settings apply --yes --prune " + settings(test.other)
 		answer := &lateAnswer{before: func() { clitest.Run(t, n.variables, strings.Fields(other)...) }, Reader: strings.NewReader("y\n")}
 		text, code := runTyping(t.Context(), n.member.Node.AdminAddr().String(), "settings apply "+settings(test.mine), answer)
 		if code != test.code || !strings.Contains(text, map[int]string{cli.ExitDone: "the same settings", cli.ExitFailed: "review them"}[code]) {

@@ -29,39 +29,34 @@ func (n *fileNode) plan(text string) (plan adminapi.SettingsPlan) {
 
 func TestPreview_OfAnOrdinaryAdditionIsShort(t *testing.T) {
 	t.Parallel()
-	for name, flags := range map[string][]string{"with the edition": {"--edition", "2027"}, "without it": nil} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			n := initNode(t, flags...)
-			shown, alone := n.must("settings", "show"), strings.Replace(exportRoute, "parent = 'app'", "upstream = 'http://127.0.0.1:9001'", 1)
-			for added, last := range map[string]string{
-				alone + "rules = [{ methods = ['*'] }]":                                 "new route: export (/export), which was part of app",
-				alone + "rules = [{ methods = ['*'], scopes = ['data:read'] }]":         "REFUSES some: export (/export)",
-				alone + "rules = [{ methods = ['*'], scopes = ['payroll:use'] }]":       "REFUSES some: export (/export)",
-				exportRoute + "rules = [{ methods = ['*'], scopes = ['payroll:use'] }]": "REFUSES some: export (/export)",
-				exportRoute + "timeout = '20s'":                                         "new route: export (/export), which was part of app",
-				exportRoute + "rules = [{ methods = ['*'], scopes = ['data:read'] }]":   "REFUSES some: export (/export)",
-				exportRoute + "rules = [{ methods = ['GET'], anonymous = true }]":       "LETS ANYBODY IN: GET at export (/export)",
-				"\n" + samplePolicy + "by = ['key']":                                    "leaves out: ",
-			} {
-				output := n.must("settings", "diff", n.write("settings.toml", shown+added))
-				lines := strings.Split(strings.TrimSpace(output), "\n")
-				t.Logf("%d lines:\n%s", len(lines), output)
-				if len(lines) > 18 || !strings.HasPrefix(output[strings.LastIndex(output, "\n\n")+2:], last) {
-					t.Errorf("want at most 18 lines, whose last block begins with %q", last)
-				}
-			}
-			changes := n.plan(shown + exportRoute).Changes
-			if !slices.ContainsFunc(changes, func(c adminapi.SettingChange) bool { return c.Key == "routes.export.upstream" && c.Default }) {
-				t.Errorf("the JSON lacks the inherited upstream: %+v", changes)
-			}
-		})
+	n := initNode(t)
+	shown, alone := n.must("settings", "show"), strings.Replace(exportRoute, "parent = 'app'", "upstream = 'http://127.0.0.1:9001'", 1)
+	for added, last := range map[string]string{
+		alone + "rules = [{ methods = ['*'] }]":                                 "new route: export (/export), which was part of app",
+		alone + "rules = [{ methods = ['*'], scopes = ['data:read'] }]":         "REFUSES some: export (/export)",
+		alone + "rules = [{ methods = ['*'], scopes = ['payroll:use'] }]":       "REFUSES some: export (/export)",
+		exportRoute + "rules = [{ methods = ['*'], scopes = ['payroll:use'] }]": "REFUSES some: export (/export)",
+		exportRoute + "timeout = '20s'":                                         "new route: export (/export), which was part of app",
+		exportRoute + "rules = [{ methods = ['*'], scopes = ['data:read'] }]":   "REFUSES some: export (/export)",
+		exportRoute + "rules = [{ methods = ['GET'], anonymous = true }]":       "LETS ANYBODY IN: GET at export (/export)",
+		"\n" + samplePolicy + "by = ['key']":                                    "leaves out: ",
+	} {
+		output := n.must("settings", "diff", n.write("settings.toml", shown+added))
+		lines := strings.Split(strings.TrimSpace(output), "\n")
+		t.Logf("%d lines:\n%s", len(lines), output)
+		if len(lines) > 18 || !strings.HasPrefix(output[strings.LastIndex(output, "\n\n")+2:], last) {
+			t.Errorf("want at most 18 lines, whose last block begins with %q", last)
+		}
+	}
+	changes := n.plan(shown + exportRoute).Changes
+	if !slices.ContainsFunc(changes, func(c adminapi.SettingChange) bool { return c.Key == "routes.export.upstream" && c.Default }) {
+		t.Errorf("the JSON lacks the inherited upstream: %+v", changes)
 	}
 }
 
 func TestPreview_CountsTheFindingsThatAlreadyHold(t *testing.T) {
 	t.Parallel()
-	n := newFileNode(t, "").start()
+	n := newFileNode(t, "auth.registration = 'open'").start()
 	const first, second = "routes[0] (/app)", "(/admin)"
 	admin := strings.ReplaceAll(sampleRoute, "app", "admin")
 	wantText(t, "the first apply", n.apply(sampleRoute), "! auth.registration", first)
@@ -91,7 +86,7 @@ func TestPreview_CountsTheFindingsThatAlreadyHold(t *testing.T) {
 func TestPreview_RepeatsNoWarning(t *testing.T) {
 	t.Parallel()
 	for title, sample := range checkSamples {
-		if sample.live == "" || len(sample.before) > 1 { // the last kind is about a copy, and not about settings
+		if sample.live == "" || sample.refused || len(sample.before) > 1 { // the last kind is about a copy, and not about settings
 			continue
 		}
 		t.Run(title, func(t *testing.T) {
@@ -132,7 +127,7 @@ func TestConsoleWarning_ComesOnce(t *testing.T) {
 
 func TestSettingsEffects_IsTheSameWithAndWithoutANode(t *testing.T) {
 	t.Parallel()
-	n := newFileNode(t, "edition = 2027\n").start()
+	n := newFileNode(t, "").start()
 	guarded := sampleRoute + "[[routes]]\nname = 'admin'\npath = '/app/admin'\nparent = 'app'\nrules = [{ methods = ['*'], scopes = ['admin:write'] }]\n"
 	file := n.write("guarded.toml", guarded)
 	proposed := n.must("settings", "effects", file)
@@ -143,7 +138,7 @@ func TestSettingsEffects_IsTheSameWithAndWithoutANode(t *testing.T) {
 	}
 
 	// A repository has neither the secrets nor the files that its configuration names.
-	repository := n.write("repository.toml", "edition = 2027\ndata_dir = '/missing'\nsecrets = { key_file = 'missing', cluster_file = 'missing' }\n")
+	repository := n.write("repository.toml", "data_dir = '/missing'\nsecrets = { key_file = 'missing', cluster_file = 'missing' }\n")
 	withFile := n.write("tls.toml", strings.Replace(guarded, "upstream = 'http:", "upstream_ca_file = 'missing'\nupstream = 'https:", 1))
 	stdout, stderr, code := clitest.Run(t, nil, "settings", "effects", withFile, "--config", repository)
 	if diff := cmp.Diff(strings.ReplaceAll(proposed, "http:", "https:"), stdout); diff != "" || code != cli.ExitDone {
@@ -170,14 +165,12 @@ func TestSettingsEffects_FailsUnlessTheTableIsComplete(t *testing.T) {
 
 func TestConfigCheck_ShowsEffects(t *testing.T) {
 	t.Parallel()
-	n := newFileNode(t, sampleRoute)
+	n := newFileNode(t, "auth.registration = 'open'\n"+sampleRoute)
 	output, _ := n.check()
 	wantText(t, "without a node", output, "app  /app\n  who     any credential\n          ordinary accounts: ANYBODY WHO REGISTERS gets in")
 	if output, _ := n.start().check(); strings.Contains(output, "  who  ") {
 		t.Errorf("the running file has effects:\n%s", output)
 	}
-	output, _ = n.check("SLUICE_EDITION=2027")
-	wantText(t, "the edition's preview", output, "was  none\n            now  the organization")
 	n.write("node.toml", strings.Replace(sampleRoute, "['*']", "['*'], anonymous = true", 1))
 	output, _ = n.check()
 	wantText(t, "an edit", output, "LETS ANYBODY IN: app (/app)\n  who     was  any credential\n          now  anybody")

@@ -47,9 +47,9 @@ func initNode(t *testing.T, flags ...string) *fileNode {
 	return n.start()
 }
 
-func TestSettingsApply_UnderTheEditionRemovesOnlyWithConsent(t *testing.T) {
+func TestSettingsApply_RemovesOnlyWithConsent(t *testing.T) {
 	t.Parallel()
-	n := initNode(t, "--edition", "2027")
+	n := initNode(t)
 	n.apply(siteRoutes)
 	whole, small := n.must("settings", "show"), n.write("small.toml", oneLimit)
 	const removal = "the live section routes; the route admin"
@@ -82,16 +82,9 @@ func TestSettingsApply_UnderTheEditionRemovesOnlyWithConsent(t *testing.T) {
 	wantText(t, "a rollback", n.must("settings", "rollback", "0", "--yes"), "This removes "+removal, "version 7 is in force")
 }
 
-func TestSettingsApply_WithoutTheEditionNamesWhatItRemoves(t *testing.T) {
+func TestSettingsFile_NeedsNoConsent(t *testing.T) {
 	t.Parallel()
-	n := initNode(t)
-	n.apply(siteRoutes)
-	wantText(t, "the apply", n.apply(oneLimit), "! This removes the live section routes; the route admin.\n\n", "version 2 is in force")
-}
-
-func TestSettingsFile_UnderTheEditionNeedsNoConsent(t *testing.T) {
-	t.Parallel()
-	n := newFileNode(t, "edition = 2027\nsettings_file = 'delivered.toml'\n")
+	n := newFileNode(t, "settings_file = 'delivered.toml'\n")
 	n.write("delivered.toml", "")
 	n.start().apply(siteRoutes)
 	n.write("delivered.toml", oneLimit)
@@ -180,7 +173,7 @@ func TestSettingsCheck_NamesExactlyWhatGoes(t *testing.T) {
 
 func TestSettingsCheck_ARenameRemovesNothing(t *testing.T) {
 	t.Parallel()
-	n := newFileNode(t, "edition = 2027").start()
+	n := newFileNode(t, "").start()
 	const text = "plans.%[1]s = { limit = 5%[2]s }\nlimits.policies = [{ name = '%[1]s', limit = 5, window = '1m', by = ['key']%[2]s }]"
 	n.apply(fmt.Sprintf(text, "first", ""))
 	n.apply(fmt.Sprintf(text, "second", ", original_name = 'first'"))

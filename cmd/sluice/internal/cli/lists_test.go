@@ -46,7 +46,7 @@ func (s *shop) listed(line string, limit int) (entries []string, more bool) {
 func TestListings_SayWhatTheyLeaveOut(t *testing.T) {
 	t.Parallel()
 	n := startShopNode(t)
-	n.run("settings apply --yes " + n.file(shopSettings+`auth.issuers = [{ issuer = "https://idp.example", audience = "api", `+
+	n.run("settings apply --yes --prune " + n.file(shopSettings+`auth.issuers = [{ issuer = "https://idp.example", audience = "api", `+
 		`jwks_url = "http://127.0.0.1:1/keys" }]`))
 	s := openShop(t, n, 1)
 	for _, line := range []string{

@@ -26,9 +26,6 @@ func TestConfigCheck_TellsWhatAvailabilityCosts(t *testing.T) {
 	if code != cli.ExitDone || !strings.Contains(stdout, "limits.anonymous may be exceeded by up to 4 a window for each node that is cut off") {
 		t.Errorf("code %d, %q, %q", code, stdout, stderr)
 	}
-	if want := "note: cors.forward_preflights is not set"; !strings.Contains(stdout, want) {
-		t.Errorf("the check prints %q, want %q", stdout, want)
-	}
 	if want := `note: restore_shares_after is "0s": after a power loss`; !strings.Contains(stdout, want) {
 		t.Errorf("the check prints %q, want %q", stdout, want)
 	}

@@ -287,38 +287,3 @@ func TestGrow_RefusalChangesNothing(t *testing.T) {
 		})
 	}
 }
-
-func TestGrow_CopiesTheEdition(t *testing.T) {
-	t.Parallel()
-	for name, test := range map[string]struct {
-		line      string
-		variables []string
-		want      int
-	}{
-		"none":     {},
-		"file":     {line: "edition = 2027\n", want: config.Edition2027},
-		"variable": {variables: []string{"SLUICE_EDITION=2027"}, want: config.Edition2027},
-	} {
-		t.Run(name, func(t *testing.T) {
-			n := newSingleNode(t, func(text string) string { return test.line + text })
-			file, dir := filepath.Join(n.dir, "node.toml"), filepath.Join(n.dir, "nodes")
-			nodes := "127.0.0.1:7100,127.0.0.1:7200,127.0.0.1:7300"
-			if _, stderr, code := clitest.Run(t, test.variables, "cluster", "grow", "--config", file, "--dir", dir, "--nodes", nodes); code != cli.ExitDone {
-				t.Fatal(stderr)
-			}
-			first, err := config.Load(file, test.variables)
-			if err != nil {
-				t.Fatal(err)
-			}
-			for _, folder := range []string{"127.0.0.1_7200", "127.0.0.1_7300"} {
-				cfg, err := config.Load(filepath.Join(dir, folder, "node.toml"), nil)
-				if err != nil || cfg.Edition != test.want {
-					t.Fatalf("%s: got the edition %d and %v, want %d", folder, cfg.Edition, err, test.want)
-				}
-				if !maps.Equal(config.AccessDigests(&first), config.AccessDigests(&cfg)) || !maps.Equal(first.LiveDigests(), cfg.LiveDigests()) {
-					t.Errorf("%s: the status would name a difference from the first node", folder)
-				}
-			}
-		})
-	}
-}

@@ -53,7 +53,7 @@ var previews = map[string][]harmless{
 	"keycli.keyVerifyCommand.Run":         {{"key verify SECRET", cli.ExitDone, "valid"}},
 	"limitcli.change": {
 		{"settings diff SETTINGS", cli.ExitDone, "ipv6_prefix"},
-		{"settings apply SETTINGS", cli.ExitFailed, "Apply this"},
+		{"settings apply SETTINGS", cli.ExitFailed, "and apply this"},
 		{"settings rollback 0", cli.ExitFailed, "Bring version 0 back"},
 	},
 	"limitcli.limitsRestoreCommand.Run": {{"limits restore --remove-dead", cli.ExitDone, "othing was changed"}},

@@ -94,9 +94,9 @@ func TestProbe_OfOneNode(t *testing.T) {
 
 	stdout, stderr, code := clitest.Run(t, nil, "probe", gateway, "--admin", p.admin(), "--key", p.key)
 	paths := 2 * (1 + len(keyPlaces))
-	// The node also admits each preflight, and refuses each request below /index.php or for another host.
+	// The node also refuses each preflight, and each request below /index.php or for another host.
 	for text, want := range map[string]int{
-		"node1 admitted it": 2 * paths, "refused it with 401 invalid_credential": paths, "refused it with 401": 4 * paths,
+		"node1 admitted it": paths, "refused it with 401 invalid_credential": paths, "refused it with 401": 5 * paths,
 		"no_marker": paths, "index_php": paths, "other_host": paths, " preflight ": paths,
 		"has found nothing": 1, "cannot see forged identity headers, outages": 1, "No node has admitted": 0,
 	} {

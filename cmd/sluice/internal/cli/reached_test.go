@@ -53,7 +53,7 @@ func TestLimitChanges_SayWhatHolds(t *testing.T) {
 		if tt.policy != "" {
 			settings += "limits.policies = [{ " + tt.policy + " }]"
 		}
-		n.run("settings apply --yes " + n.file(settings))
+		n.run("settings apply --yes --prune " + n.file(settings))
 		s := &shop{warnedNode: n}
 		s.create("ORG", "org create "+string(rune('a'+number)))
 		s.do("org set-seller ORG")

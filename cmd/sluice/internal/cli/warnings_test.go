@@ -81,7 +81,7 @@ func (n *warnedNode) apply(rule, more string) string {
 	n.t.Helper()
 	const layout = "plans = { pro.limit = 900, max.limit = 999 }\n" +
 		"routes = [{ name = 'app', path = '/app', upstream = 'http://%s', rules = [{ methods = ['*']%s }] }]\n%s"
-	stdout, _ := n.run("settings apply --yes " + n.file(fmt.Sprintf(layout, n.upstream, rule, more)))
+	stdout, _ := n.run("settings apply --yes --prune " + n.file(fmt.Sprintf(layout, n.upstream, rule, more)))
 	return stdout
 }
 
@@ -328,7 +328,7 @@ func TestWarnings_ConfigCheckJudgesTheSettingsInForce(t *testing.T) {
 			for _, registration := range []string{"open", "closed"} {
 				text := fmt.Sprintf(layout, m.Dir, m.Config.Peer.Listen, m.Node.AdminAddr(), secret.New(), secret.New(), registration, own)
 				notes, _ := n.run("config check --config " + n.file(text))
-				n.says(fmt.Sprintf("%s, live %q, own %q", registration, live, own), notes, "has every scope", registration == "open" && live == "")
+				n.says(fmt.Sprintf("%s, live %q, own %q", registration, live, own), notes, "anybody who registers may", registration == "open" && live == "")
 			}
 		}
 	}
@@ -337,8 +337,8 @@ func TestWarnings_ConfigCheckJudgesTheSettingsInForce(t *testing.T) {
 func TestWarnings_Init(t *testing.T) {
 	t.Parallel()
 	n := warnedNode{t: t}
-	const cluster = "init --edition 2027 --nodes 10.0.0.1,10.0.0.2,10.0.0.3 --trusted-proxies 10.0.0.10 --dir "
+	const cluster = "init --nodes 10.0.0.1,10.0.0.2,10.0.0.3 --trusted-proxies 10.0.0.10 --dir "
 	n.warns(cluster + t.TempDir() + " --public-url https://auth.example.com")
 	n.warns(cluster+t.TempDir()+" --public-url http://auth.example.com", "unencrypted")
-	n.warns("init --dir "+t.TempDir(), "sluice init --edition 2027")
+	n.warns("init --dir " + t.TempDir())
 }

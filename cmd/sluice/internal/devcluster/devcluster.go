@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/config"
 	"sluice/node/tomlfile"
 )
 
@@ -109,7 +110,9 @@ func (c *Command) attend(ctx context.Context, cluster *devCluster, children *sup
 			link := cluster.consoleLink(ctx, env) // first: a script may stop a node as soon as it reads the next line
 			fmt.Fprintf(env.Stdout, "ready %s\n", strings.Join(cluster.urls(), " "))
 			fmt.Fprint(env.Stderr, greeting(program(env), cluster.urls(), cluster.admins()[0], link))
-			say("every user of this machine has full control of these nodes: their admin listeners accept requests without a token")
+			if !config.RestrictsLocalOperators(&cluster.nodes[0].cfg) {
+				say("every user of this machine has full control of these nodes: their admin listeners accept requests without a token")
+			}
 			if env.InImage() {
 				say("in this container, the nodes listen on every address. Publish the ports above, and run the commands on the host")
 			}

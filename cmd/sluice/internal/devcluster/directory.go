@@ -221,6 +221,13 @@ key_file = "key.secret"
 [log]
 format = "text"
 
+# Anybody who reaches a node may register, and use the routes below. Do not copy this to a public cluster.
+[auth]
+registration = "open"
+
+[scopes]
+self_service = ["triggers:*", "events:*"]
+
 # Test keys may have a limit above limits.api_key, which "sluice bench" needs. Do not copy this to a public cluster.
 [limits.key_ceiling]
 exempt_environments = ["test"]

@@ -120,7 +120,7 @@ func needAnswer(env shell.Env, flags *adminclient.Flags, stdinTaken bool) error 
 
 type settingsApplyCommand struct {
 	settingsFile
-	Prune bool `help:"Remove the live sections, routes, policies, plans and issuers that the file leaves out. With the edition, --yes alone refuses that."`
+	Prune bool `help:"Remove the live sections, routes, policies, plans and issuers that the file leaves out. --yes alone refuses that."`
 	adminclient.Flags
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/config"
@@ -11,7 +12,7 @@ import (
 
 // ConfigCommand is `sluice config`.
 type ConfigCommand struct {
-	Check configCheckCommand `cmd:"" help:"Report every mistake with its line, and conflicts with the live settings. With SLUICE_EDITION=2027, preview that edition."`
+	Check configCheckCommand `cmd:"" help:"Report every mistake with its line, and conflicts with the live settings. Beside a node of an earlier release, preview the upgrade."`
 	Show  configShowCommand  `cmd:"" help:"Print a node's own configuration with defaults. Secrets are masked. Live settings may override it."`
 }
 
@@ -50,12 +51,10 @@ func (c *configCheckCommand) Run(ctx context.Context, env shell.Env) error {
 	for _, note := range slices.Concat(secretsKeyNotes(&cfg, r.history.SecretsKey), notes, pathNotes) {
 		fmt.Fprintf(env.Stdout, "note: %s\n", note)
 	}
-	if r.switchesEdition(env) {
-		if err := r.previewEdition(env.Stdout, env, path); err != nil {
-			return err
-		}
-		r.previewSelfService(ctx, env, path)
+	if open := config.OpenValues(&r.live.Config); open != nil { // a copy of `config show` from 0.15.0 has them all
+		fmt.Fprintf(env.Stdout, "more open than the defaults, so remove those that you did not choose: %s\n", strings.Join(open, ", "))
 	}
+	r.previewUpgrade(ctx, env, path)
 	r.showEffects(ctx, env)
 	return nil
 }

@@ -28,8 +28,6 @@ type growth struct {
 	cfg    config.Config // what the file says, without this command's environment
 	nodes  []*newNode    // the first is the node that exists
 
-	edition int // of the first node, which may have it from a variable
-
 	live    adminapi.Settings // the newest
 	liveErr error             // why the node has not shown them
 
@@ -48,7 +46,7 @@ func planGrowth(ctx context.Context, path string, entries []string, dir string, 
 	if err != nil {
 		return nil, err
 	}
-	g = &growth{env: env, path: path, edition: running.Edition, elsewhere: map[string]bool{}}
+	g = &growth{env: env, path: path, elsewhere: map[string]bool{}}
 	g.live, g.liveErr = fetchSettings(ctx, env, path, &running)
 	if g.cfg, err = config.LoadUnchecked(path, nil); err != nil {
 		return nil, err
@@ -170,9 +168,6 @@ func (g *growth) joinerSettings(n *newNode) []setting {
 		if from != to {
 			changes = append(changes, setting{key, tomlString(to)})
 		}
-	}
-	if g.edition > g.cfg.Edition {
-		changes = append(changes, setting{"edition", strconv.Itoa(g.edition)})
 	}
 	change("http.listen", g.cfg.HTTP.Listen, n.HTTP)
 	if _, besideFile := below(g.home, g.cfg.DataDir); besideFile || !n.service {

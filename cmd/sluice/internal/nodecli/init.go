@@ -20,7 +20,7 @@ import (
 
 // InitCommand is `sluice init`.
 type InitCommand struct {
-	Edition        *int     `placeholder:"YEAR" help:"Write 2027 for a new installation. What you leave out of the settings then stays as it is, or is closed."`
+	Edition        *int     `hidden:"" help:"Has no effect. The manual of 0.15.0 shows it."`
 	Upstream       string   `placeholder:"URL" help:"The application to protect. Every request to it then needs a key or a token."`
 	Domain         []string `placeholder:"NAME" help:"Serve HTTPS for these names, with certificates from Let's Encrypt. The host of --public-url is added."`
 	HTTP2          bool     `name:"http2" help:"Let HTTPS clients use HTTP/2, so that a browser can keep more than six streams open."`
@@ -59,10 +59,6 @@ func (c *InitCommand) Run(env shell.Env) error {
 		for _, note := range config.ExposureFindings(&cfg) {
 			shell.Warn(env, note.String())
 		}
-	}
-	if c.Edition == nil {
-		shell.Warn(env, "this installation has no edition, so what you leave out may be open or free: "+
-			"write edition = 2027 at the top of "+configName+", as `sluice init --edition 2027` does")
 	}
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/config"
 	"sluice/node/config/netname"
+	"sluice/node/peer"
 )
 
 // newNode is a node that `sluice init` sets up. node.toml.tmpl reads the exported fields.
@@ -48,8 +49,8 @@ func (n *newNode) machine() string {
 
 // plan returns the nodes that the flags describe. A single node does not listen for peers on the network.
 func (c *InitCommand) plan(inImage bool) ([]*newNode, error) {
-	if c.Edition != nil && *c.Edition != config.Edition2027 {
-		return nil, shell.Usagef("--edition: want %d, which is the only edition that this release knows, not %d", config.Edition2027, *c.Edition)
+	if c.Edition != nil && *c.Edition != peer.Edition {
+		return nil, shell.Usagef("--edition: there is no edition %d: leave the flag out", *c.Edition)
 	}
 	if err := c.normalizeURLs(); err != nil {
 		return nil, err

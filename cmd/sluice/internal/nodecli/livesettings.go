@@ -32,7 +32,6 @@ type review struct {
 	settings adminapi.Settings // the newest version; the zero value if there is none, or it is not known
 	live     config.LiveSettings
 	reported *adminapi.Settings // nil unless the node has responded
-	plain    *config.Config     // live without the edition; nil unless the edition is previewed
 	found    []config.Finding
 	remarks  []string // about paths, and about settings that are not known
 }
@@ -65,7 +64,7 @@ func (r *review) inputs() config.Inputs {
 	return config.Inputs{Live: &r.live, Own: r.own, Overridden: r.history.Overridden}
 }
 
-// refusal returns the error with which the edition would refuse the node's start, or nil.
+// refusal returns the error with which the node would refuse to start, or nil.
 func (r *review) refusal() error {
 	if r.history.New && config.MayFound(r.own) {
 		return config.RefuseFounding(r.own, r.found)
@@ -81,7 +80,7 @@ func (r *review) notes() (notes []string) {
 	}
 	for _, f := range config.Abridged(r.found) {
 		note := f.String()
-		if f.Refused && r.own.Edition != 0 {
+		if f.Refused {
 			note = config.Tolerated(f)
 		}
 		if r.settings.Version > 0 && !slices.Contains(own, f) {
@@ -94,9 +93,9 @@ func (r *review) notes() (notes []string) {
 
 // showEffects prints what a start with the file would change for callers. If that is not known, it prints the beginning of the whole table.
 func (r *review) showEffects(ctx context.Context, env shell.Env) {
-	before, w := r.plain, shell.Escaping(env.Stdout)
+	var before *config.Config
 	if r.reported != nil && r.reported.InForce != "" {
-		if running, err := config.Running(*r.own, r.history.LastRun.Edition, *r.reported); err == nil {
+		if running, err := config.Running(*r.own, *r.reported); err == nil {
 			before = &running.Config
 		}
 	}
@@ -107,7 +106,7 @@ func (r *review) showEffects(ctx context.Context, env shell.Env) {
 	defer cancel()
 	rows, err := config.Effects(ctx, before, &r.live.Config)
 	if len(rows) > 0 || err != nil {
-		preview.WriteEffects(w, env, rows, err != nil)
+		preview.WriteEffects(shell.Escaping(env.Stdout), env, rows, err != nil)
 	}
 }
 

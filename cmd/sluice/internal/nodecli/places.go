@@ -39,7 +39,7 @@ func findConfig(named string, env shell.Env) (string, error) {
 	case present(installed):
 		return installed, nil
 	case !env.InImage():
-		return "", shell.Usagef("there is no %s: name the node's file with --config, or write one with `sluice init --edition 2027`", installed)
+		return "", shell.Usagef("there is no %s: name the node's file with --config, or write one with `sluice init`", installed)
 	case present(onVolume):
 		return onVolume, nil
 	}
@@ -47,6 +47,6 @@ func findConfig(named string, env shell.Env) (string, error) {
 }
 
 const noConfigInImage = `this container has no configuration. Mount yours at /etc/sluice/node.toml, or write one to the volume:
-    docker run --rm -v sluice:/var/lib/sluice IMAGE init --edition 2027 --upstream URL
+    docker run --rm -v sluice:/var/lib/sluice IMAGE init --upstream URL
 To try Sluice without one:
     docker run --rm -p 127.0.0.1:8080:8080 IMAGE dev`

@@ -21,7 +21,7 @@ import (
 func load(t *testing.T, text string) *config.Config {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "node.toml")
-	if err := os.WriteFile(path, []byte("edition = 2027\n"), 0o600); err != nil {
+	if err := os.WriteFile(path, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	own, err := config.LoadUnchecked(path, nil)

@@ -41,7 +41,7 @@ func TestManual_AllGuidesInNodeFile_Long(t *testing.T) {
 	t.Parallel()
 	pages := readManual(t)
 	for range 2 {
-		text := allGuidesIn(t, "/etc/sluice/node.toml", "edition = 2027\n", pages)
+		text := allGuidesIn(t, "/etc/sluice/node.toml", "", pages)
 		if out, err := checkExample(t, text); err != nil {
 			t.Errorf("%v\n%s\n%s", err, out, text)
 		}
@@ -55,7 +55,7 @@ func startWithAllGuides(t *testing.T) *harness.Cluster {
 	t.Helper()
 	c := harness.NewInitCluster(t, "SLUICE_TRUSTED_PROXIES=127.0.0.1")
 	application, peer := harness.StartApplication(t), c.InitPeerPort(1)
-	harness.RunInit(t, "--edition", "2027", "--dir", c.Dir, "--listen", harness.LoopbackAt(c.Port), "--upstream", application)
+	harness.RunInit(t, "--dir", c.Dir, "--listen", harness.LoopbackAt(c.Port), "--upstream", application)
 	text := allGuidesIn(t, "/etc/sluice/node.toml", string(harness.ReadFile(t, filepath.Join(c.Dir, "node.toml"))), readManual(t))
 	text = regexp.MustCompile(`((?:upstream|issuer|endpoint|\burl) = ")https?://[^/"]+`).ReplaceAllString(text, "${1}"+application)
 	text = strings.NewReplacer(
@@ -111,7 +111,7 @@ func TestManual_AllGuidesInRunningNode_Long(t *testing.T) {
 func TestManual_AllGuidesInSettingsFile_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	n := harness.StartInitCluster(t, 1, "SLUICE_EDITION=2027", "SLUICE_TRUSTED_PROXIES=127.0.0.1")
+	n := harness.StartInitCluster(t, 1, "SLUICE_TRUSTED_PROXIES=127.0.0.1")
 	issuer := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(issuer.Close)
 	text := allGuidesIn(t, "settings.toml", harness.ReadPage(t, "docs/start/one-node.md").Blocks("toml")[0].Text, readManual(t))

@@ -26,23 +26,23 @@ func TestManual_Settings_Long(t *testing.T) {
 	}
 }
 
-// TestManual_NoWayAroundAGuard_Long loads each block of toml under the edition. Only the example of two sites needs bypasses.
+// TestManual_NoWayAroundAGuard_Long loads each block of toml. Only the example of two sites needs bypasses.
 func TestManual_NoWayAroundAGuard_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	const edition, finding = "SLUICE_EDITION=2027", "reaches your application"
+	const finding = "reaches your application"
 	bypasses := regexp.MustCompile(`(?m)^bypasses = \[".*\n`)
 	var needing []string
 	for _, page := range readManual(t) {
 		for _, f := range page.SettingsFiles(t) {
-			if out, err := checkExample(t, f.Text, edition); err != nil || strings.Contains(string(out), finding) {
+			if out, err := checkExample(t, f.Text); err != nil || strings.Contains(string(out), finding) {
 				t.Errorf("%s: %v\n%s", f.Place, err, out)
 			}
 			if !bypasses.MatchString(f.Text) {
 				continue
 			}
 			needing = append(needing, f.Place)
-			if out, _ := checkExample(t, bypasses.ReplaceAllString(f.Text, ""), edition); !strings.Contains(string(out), finding) {
+			if out, _ := checkExample(t, bypasses.ReplaceAllString(f.Text, "")); !strings.Contains(string(out), finding) {
 				t.Errorf("%s does not need its bypasses:\n%s", f.Place, out)
 			}
 		}

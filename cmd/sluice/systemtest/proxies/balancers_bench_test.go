@@ -54,7 +54,7 @@ func (c benchedCluster) want(t *testing.T, line, cure string) {
 func TestBalancers_BenchThroughTLS_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := prepareBench(t, harness.StartInitCluster(t, 3, "SLUICE_EDITION=2027", "SLUICE_TRUSTED_PROXIES="+harness.ProxyAddress))
+	c := prepareBench(t, harness.StartInitCluster(t, 3, "SLUICE_TRUSTED_PROXIES="+harness.ProxyAddress))
 	url := manualsBalancer.start(t, harness.TodaysFiles, c.URLs)
 	c.want(t, benchChecks+" --target "+url, "")
 	c.want(t, benchChecks+" --scenario gateway --path /orders --target "+url, "")
@@ -69,7 +69,7 @@ func TestBalancers_BenchThroughTLS_Long(t *testing.T) {
 func TestBalancers_BenchWithProxyProtocol_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	s := harness.NewHTTPSSite(t, 3, harness.NinetyDays, harness.SiteName, "--edition", "2027")
+	s := harness.NewHTTPSSite(t, 3, harness.NinetyDays, harness.SiteName)
 	s.Cmd.Env = append(s.Cmd.Env, "SLUICE_TRUSTED_PROXIES="+harness.BalancerHost+",127.0.0.1")
 	s.StartAll()
 	s.WaitCleanStatus()

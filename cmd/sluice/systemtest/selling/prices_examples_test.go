@@ -56,7 +56,7 @@ func TestPrices_ExamplesLeaveNoPathBelowAPaidRouteFree(t *testing.T) {
 func TestPrices_ExamplesCauseNoWarningAboutPrices_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	s := startEditionShop(t)
+	s := startPlainShop(t)
 	headers := regexp.MustCompile(`(?m)^upstream_headers = .*\n`)
 	warnings := regexp.MustCompile(`states no tokens|prices\[\d+\] (comes after|never)|timeout is not set`)
 	apply := func(place, text string) string {
@@ -72,7 +72,7 @@ func TestPrices_ExamplesCauseNoWarningAboutPrices_Long(t *testing.T) {
 			t.Errorf("%s: got the warning %q", f.Place, warning)
 		}
 	}
-	// The edition takes both mistakes, and warns of them.
+	// Sluice takes both mistakes, and warns of them.
 	const fixed = "  { routes = [\"forecast\"], cost = 40000 },\n"
 	for want, text := range map[string]string{
 		"states no tokens":      strings.Replace(files[0].Text, ", cost = 0", "", 1),
@@ -106,7 +106,7 @@ policies = [
 func TestPrices_MovingCreditsToADiscount_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	s := startEditionShop(t)
+	s := startPlainShop(t)
 	if said, err := s.tryToApply(fmt.Sprintf(twoPlans, harness.Serve(t, http.HandlerFunc(chatApplication)).URL)); err != nil {
 		t.Fatalf("%v\n%s", err, said)
 	}

@@ -61,9 +61,9 @@ func chatApplication(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// startEditionShop starts one node under the edition.
-func startEditionShop(t *testing.T) *weatherShop {
-	c := harness.StartInitCluster(t, 1, "SLUICE_EDITION=2027", "SLUICE_LIMITS__API_KEY__LIMIT=100000", "SLUICE_LIMITS__ANONYMOUS__LIMIT=100000")
+// startPlainShop starts one node from `sluice init`.
+func startPlainShop(t *testing.T) *weatherShop {
+	c := harness.StartInitCluster(t, 1, "SLUICE_LIMITS__API_KEY__LIMIT=100000", "SLUICE_LIMITS__ANONYMOUS__LIMIT=100000")
 	made := harness.Response{Body: []byte(c.Operate(t, 1, "key", "create", "backend", "--scope", "*", "--output", "json"))}
 	return &weatherShop{Control: harness.Control{Cluster: c, T: t}, front: c.URLs[0], key: made.Field(t, "key"), org: made.Field(t, "organization_id")}
 }
@@ -80,7 +80,7 @@ func (s *weatherShop) tryToApply(text string) (said string, err error) {
 func TestPrices_FollowingOnlyTheMessages_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	script, s := harness.InstallPrograms(t, "testdata/models"), startEditionShop(t)
+	script, s := harness.InstallPrograms(t, "testdata/models"), startPlainShop(t)
 	upstream := harness.Serve(t, http.HandlerFunc(chatApplication)).URL
 	settings := firstGuess
 	for _, step := range []struct{ message, old, new string }{

@@ -39,12 +39,12 @@ var silentOmissions = []struct{ field, examples, reason string }{
 	{"routes.rules.environments", "convert", "test keys then pay too. The command that creates such a key warns"},
 }
 
-// TestPrices_LeavingOutAField_Long leaves out each field of the manual's price examples in turn. Under the edition, the settings must
+// TestPrices_LeavingOutAField_Long leaves out each field of the manual's price examples in turn. The settings must
 // be refused, get a new warning, or bill as before.
 func TestPrices_LeavingOutAField_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	s := startEditionShop(t)
+	s := startPlainShop(t)
 	upstream := harness.Serve(t, http.HandlerFunc(anyProvider)).URL
 	expected := map[string]bool{} // true once it has occurred
 	for _, o := range silentOmissions {
@@ -94,7 +94,7 @@ func TestPrices_LeavingOutAField_Long(t *testing.T) {
 // pricedExample is a block of the manual that has prices.
 type pricedExample struct {
 	name, text string
-	node       config.Config // has the edition, and the example's routes with their files of headers
+	node       config.Config // has the example's routes with their files of headers
 }
 
 func priceExamples(t *testing.T) (examples []pricedExample) {
@@ -113,7 +113,7 @@ func priceExamples(t *testing.T) (examples []pricedExample) {
 				e.text += harness.FirstSettings(t, "http://127.0.0.1:9000")
 			}
 			file := filepath.Join(t.TempDir(), "node.toml")
-			harness.WriteExample(t, file, "edition = 2027\n"+e.text)
+			harness.WriteExample(t, file, e.text)
 			var err error
 			if e.node, err = config.LoadUnchecked(file, nil); err != nil {
 				t.Fatal(err)
@@ -124,7 +124,7 @@ func priceExamples(t *testing.T) (examples []pricedExample) {
 	return examples
 }
 
-// findings returns the warnings about settings in place of the example, or why the edition refuses them.
+// findings returns the warnings about settings in place of the example, or why they are refused.
 func (e pricedExample) findings(text string) (warnings []string, err error) {
 	live, err := e.node.WithSettings("settings.toml", text)
 	if err != nil {

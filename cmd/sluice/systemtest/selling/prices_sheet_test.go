@@ -89,7 +89,7 @@ func allProviders(w http.ResponseWriter, r *http.Request) {
 	io.WriteString(w, answers[0])
 }
 
-// TestPrices_OneSheetForAllClients_Long sells to the clients of OpenAI, Anthropic and Gemini, at a node without the edition. The script keeps
+// TestPrices_OneSheetForAllClients_Long sells to the clients of OpenAI, Anthropic and Gemini. The script keeps
 // its own books. Then the seller cuts the price of input to less than the discount for cached tokens was.
 func TestPrices_OneSheetForAllClients_Long(t *testing.T) {
 	longtest.Skip(t)

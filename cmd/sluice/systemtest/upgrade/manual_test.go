@@ -40,6 +40,6 @@ func TestUpgrade_PreviousManual_Long(t *testing.T) {
 	t.Run("one node and the tutorial", func(t *testing.T) {
 		t.Parallel()
 		local := strings.NewReplacer("https://api.example.com", "http://127.0.0.1:8080", "/var/backups/sluice", t.TempDir())
-		harness.StartReadersNodeWith(t, nil).Follow(t, commandsOf(t, local, "docs/start/one-node.md", harness.TutorialPage))
+		harness.StartReadersNode(t).Follow(t, commandsOf(t, local, "docs/start/one-node.md", harness.TutorialPage))
 	})
 }

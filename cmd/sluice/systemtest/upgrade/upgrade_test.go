@@ -120,7 +120,7 @@ func openArchive(t *testing.T, release string) *harness.Cluster {
 		keys.Level6.checkOnce(t, c)
 	}
 	undo()
-	harness.Register(t, c.URLs[0])
+	c.Operate(t, 1, "user", "create", "newcomer", "newcomer@example.com")
 
 	before := c.Status(t, 1).Level
 	if keys.Sold == nil {

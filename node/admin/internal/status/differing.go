@@ -8,31 +8,6 @@ import (
 	"strings"
 )
 
-// differingEditions warns if the members that answer do not all have the same edition.
-func (v survey) differingEditions() []string {
-	nodes := map[int][]string{}
-	for _, n := range v.Nodes {
-		if n.Alive {
-			nodes[n.Edition] = append(nodes[n.Edition], nameOf(&n))
-		}
-	}
-	if len(nodes) < 2 {
-		return nil
-	}
-	editions := slices.Sorted(maps.Keys(nodes))
-	var groups []string
-	for _, edition := range editions {
-		name := fmt.Sprint(edition)
-		if edition == 0 {
-			name = "none"
-		}
-		groups = append(groups, name+" on "+distinctNames(nodes[edition]))
-	}
-	return []string{fmt.Sprintf("the edition is %s, so a request's result can depend on its node. "+
-		"Write edition = %d at the top of each node.toml, and restart those nodes one by one (docs/operate/edition.md)",
-		strings.Join(groups, ", and "), editions[len(editions)-1])}
-}
-
 // differingValues warns of nodes whose own configuration lets other requests pass than most nodes do.
 func (v survey) differingValues() []string {
 	live := v.differences("Compare `sluice settings show` on these nodes. Then correct their configuration, or give all the same values with `sluice settings apply`",

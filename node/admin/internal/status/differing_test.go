@@ -54,7 +54,7 @@ func TestDifferingValues_SettingsOfTheFile(t *testing.T) {
 			for i := range 3 {
 				id, c := fmt.Sprint("node", i), config.Default()
 				if i == 2 {
-					c.TrustedProxies, c.Auth.Registration = []string{"10.0.0.1"}, "closed"
+					c.TrustedProxies, c.Auth.Registration = []string{"10.0.0.1"}, "open"
 				}
 				seen := observed{found: findings{SectionDigests: c.LiveDigests(), AccessDigests: config.AccessDigests(&c)}}
 				if i == 2 {
@@ -66,19 +66,5 @@ func TestDifferingValues_SettingsOfTheFile(t *testing.T) {
 				t.Errorf("got %q, want warnings with %q", got, test.want)
 			}
 		})
-	}
-}
-
-func TestDifferingEditions_OnlyOfMembersThatAnswer(t *testing.T) {
-	t.Parallel()
-	v := survey{ClusterStatus: &adminapi.ClusterStatus{Nodes: []adminapi.NodeStatus{
-		{ID: "a", Alive: true, Edition: config.Edition2027}, {ID: "b", Alive: true, Edition: config.Edition2027}, {ID: "c"},
-	}}}
-	if got := v.differingEditions(); got != nil {
-		t.Errorf("got %q, want no warning about a member that is down", got)
-	}
-	v.Nodes[2].Alive = true
-	if got, want := v.differingEditions(), []string{"none on c, and 2027 on a, b"}; !slices.EqualFunc(got, want, strings.Contains) {
-		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -131,8 +131,7 @@ func (a *Inspector) addFindings(ctx context.Context, v survey, members []datadir
 	v.Warnings = append(v.Warnings, v.issuerWarnings()...)
 	v.Warnings = append(v.Warnings, v.defaultCosts()...) // a customer can cause these
 	v.Warnings = append(v.Warnings, v.mailWarnings(answered)...)
-	v.Warnings = append(v.Warnings, v.differingEditions()...) // a rolling restart with new files causes these
-	v.Warnings = append(v.Warnings, v.differingValues()...)   // likewise
+	v.Warnings = append(v.Warnings, v.differingValues()...) // a rolling restart with new files causes these
 	v.addDomains(answered)
 	v.addOutages()
 	v.Callers = a.callers()

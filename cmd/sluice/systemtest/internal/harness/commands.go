@@ -24,7 +24,7 @@ func (c *Cluster) ApplySettings(t *testing.T, text string) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "settings.toml")
 	WriteExample(t, file, text)
-	c.Operate(t, 1, "settings", "apply", file, "--yes")
+	c.Operate(t, 1, "settings", "apply", file, "--yes", "--prune")
 }
 
 // Offline runs a command that asks no node.

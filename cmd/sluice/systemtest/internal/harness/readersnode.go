@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// ReadersNode is what the reader of the guides has: one node from `sluice init --edition 2027 --upstream http://127.0.0.1:9000`.
+// ReadersNode is what the reader of the guides has: one node from `sluice init --upstream http://127.0.0.1:9000`.
 type ReadersNode struct {
 	*Cluster
 	Application string // the address that stands for 127.0.0.1:9000
@@ -20,12 +20,6 @@ type ReadersNode struct {
 // StartReadersNode starts the node on free ports. Its application answers with the request's line and headers. variables change
 // further settings.
 func StartReadersNode(t *testing.T, variables ...string) ReadersNode {
-	t.Helper()
-	return StartReadersNodeWith(t, []string{"--edition", "2027"}, variables...)
-}
-
-// StartReadersNodeWith is StartReadersNode with other flags for init.
-func StartReadersNodeWith(t *testing.T, flags []string, variables ...string) ReadersNode {
 	t.Helper()
 	application := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/plain")
@@ -37,7 +31,7 @@ func StartReadersNodeWith(t *testing.T, flags []string, variables ...string) Rea
 	t.Cleanup(application.Close)
 
 	c := NewInitCluster(t)
-	c.initNode(t, append(flags, "--upstream", application.URL), append([]string{"SLUICE_HTTP__DRAIN_DELAY=0s"}, variables...)...)
+	c.initNode(t, []string{"--upstream", application.URL}, append([]string{"SLUICE_HTTP__DRAIN_DELAY=0s"}, variables...)...)
 	return ReadersNode{c, application.Listener.Addr().String()}
 }
 

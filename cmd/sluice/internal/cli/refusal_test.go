@@ -2,6 +2,8 @@ package cli_test
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -11,7 +13,6 @@ import (
 )
 
 const (
-	editionLine = "edition = 2027\n"
 	// openExport loses the scopes of the route admin in siteRoutes.
 	openExport = `
 [[routes]]
@@ -23,12 +24,12 @@ rules = [{ methods = ["*"] }]
 	wayAround = "GET /admin/export reaches your application through export, without the scopes of admin"
 )
 
-func TestEdition_RefusesToFoundAClusterWithAFinding(t *testing.T) {
+func TestFindings_ForbidFoundingACluster(t *testing.T) {
 	t.Parallel()
-	n := newFileNode(t, editionLine+siteRoutes+openExport)
+	n := newFileNode(t, siteRoutes+openExport)
 	for range 2 { // the first attempt must not make the finding an old one
 		output, code := n.check()
-		wantText(t, "config check", output, "node.toml:15:", "edition 2027 refuses this: "+wayAround, "once with SLUICE_EDITION=0")
+		wantText(t, "config check", output, "node.toml:14:", wayAround)
 		if code != cli.ExitFailed {
 			t.Errorf("config check: got the code %d, want %d", code, cli.ExitFailed)
 		}
@@ -39,28 +40,28 @@ func TestEdition_RefusesToFoundAClusterWithAFinding(t *testing.T) {
 			t.Fatalf("the node ended with %v, want the finding", err)
 		}
 	}
-	n.write("node.toml", editionLine+siteRoutes)
+	n.write("node.toml", siteRoutes)
 	n.start()
 }
 
-// A node that was refused for lacking the edition gets a member's file, which may have an old finding.
-func TestEdition_ANodeThatHasNotJoinedHasNoEdits(t *testing.T) {
+// A node that could not join gets a member's file, which may have an old finding.
+func TestFindings_ANodeThatHasNotJoinedHasNoEdits(t *testing.T) {
 	t.Parallel()
-	n := newFileNode(t, editionLine+siteRoutes+openExport)
+	n := newFileNode(t, siteRoutes+openExport)
 	if err := n.open(); err != nil {
 		t.Fatal(err)
 	}
 	_ = nodetest.WaitEnded(t, n.member.Node)
-	n.write("node.toml", editionLine+siteRoutes+strings.ReplaceAll(openExport, "export", "other"))
+	n.write("node.toml", siteRoutes+strings.ReplaceAll(openExport, "export", "other"))
 	if err := n.open(); err != nil {
 		t.Errorf("got %v, want the node to look for its cluster", err)
 	}
 }
 
-func TestEdition_RefusesAnEditButNoRestart(t *testing.T) {
+func TestFindings_RefuseAnEditButNoRestart(t *testing.T) {
 	t.Parallel()
-	n := newFileNode(t, editionLine+siteRoutes).start()
-	n.write("node.toml", editionLine+siteRoutes+openExport)
+	n := newFileNode(t, siteRoutes).start()
+	n.write("node.toml", siteRoutes+openExport)
 	if output, code := n.check(); code != cli.ExitFailed || !strings.Contains(output, wayAround) {
 		t.Errorf("config check beside the node: code %d\n%s", code, output)
 	}
@@ -76,22 +77,25 @@ func TestEdition_RefusesAnEditButNoRestart(t *testing.T) {
 		t.Errorf("config check without the node: code %d\n%s", code, output)
 	}
 
-	// Without the edition, the finding runs. From then on, it is old.
-	n.write("node.toml", siteRoutes+openExport)
+	// Without a record of the last run, the finding runs. From then on, it is old.
+	n.forgetLastRun()
 	n.start()
-	n.write("node.toml", editionLine+siteRoutes+openExport+oneLimit)
+	n.write("node.toml", siteRoutes+openExport+oneLimit)
 	if output, code := n.check(); code != cli.ExitDone || !strings.Contains(output, "would refuse this if it were new: "+wayAround) {
 		t.Errorf("config check of an old finding: code %d\n%s", code, output)
 	}
 	n.start()
 }
 
-func TestEdition_AnOldFindingBlocksNoChange(t *testing.T) {
+func TestFindings_AnOldFindingBlocksNoChange(t *testing.T) {
 	t.Parallel()
 	n := newFileNode(t, "settings_file = 'delivered.toml'\n")
 	n.write("delivered.toml", "")
-	wantText(t, "an apply without the edition", n.start().apply(siteRoutes+openExport), wayAround)
-	n.write("node.toml", editionLine+"settings_file = 'delivered.toml'\n")
+	n.start()
+	n.write("node.toml", "settings_file = 'delivered.toml'\n"+siteRoutes+openExport)
+	n.forgetLastRun()
+	n.start().apply(siteRoutes + openExport)
+	n.write("node.toml", "settings_file = 'delivered.toml'\n")
 	n.start()
 	wantText(t, "the status", n.must("cluster", "status"), "would refuse this if it were new: "+wayAround)
 	n.apply(oneLimit + openExport + siteRoutes)
@@ -100,17 +104,29 @@ func TestEdition_AnOldFindingBlocksNoChange(t *testing.T) {
 	n.apply(oneLimit+siteRoutes, "--prune")
 	again := n.write("again.toml", oneLimit+siteRoutes+openExport)
 	for _, command := range [][]string{{"settings", "diff", again}, {"settings", "apply", again, "--yes", "--prune"}} {
-		if _, stderr, code := n.run("", command...); code == cli.ExitDone || !strings.Contains(stderr, "edition 2027 refuses this: "+wayAround) {
+		if _, stderr, code := n.run("", command...); code == cli.ExitDone || !strings.Contains(stderr, wayAround) {
 			t.Errorf("%v: code %d\n%s", command, code, stderr)
 		}
 	}
 	n.write("delivered.toml", oneLimit+siteRoutes+openExport)
 	nodetest.WaitFor(t, "the refusal of settings_file", func() error {
-		if log := n.cluster.Log(); !strings.Contains(log, "settings_file not applied") || !strings.Contains(log, "edition 2027 refuses this") {
+		if log := n.cluster.Log(); !strings.Contains(log, "settings_file not applied") || !strings.Contains(log, wayAround) {
 			return fmt.Errorf("the log is %s", log)
 		}
 		return nil
 	})
 	n.write("delivered.toml", "")
 	wantText(t, "a rollback", n.must("settings", "rollback", "1", "--yes"), wayAround, "version 4 is in force")
+}
+
+// forgetLastRun leaves the node's directory as a release with open defaults would.
+func (n *fileNode) forgetLastRun() {
+	n.t.Helper()
+	cfg, err := n.load()
+	if err == nil {
+		err = os.Remove(filepath.Join(cfg.DataDir, "lastrun.json"))
+	}
+	if err != nil {
+		n.t.Fatal(err)
+	}
 }

@@ -20,7 +20,6 @@ import (
 	"sluice/node"
 	"sluice/node/adminapi"
 	"sluice/node/backupfile"
-	"sluice/node/config"
 	"sluice/node/nodetest"
 )
 
@@ -134,48 +133,6 @@ func TestRestore_PrintsAnEarlyWarningWithoutAResponse(t *testing.T) {
 	if want := "! asked with 1\n"; !strings.HasPrefix(stderr, want) {
 		t.Errorf("got %q, want %q first", stderr, want)
 	}
-}
-
-func TestRestore_NeedsTheBackupsEdition(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	with := nodeWithKey(t, func(cfg *node.Config) { cfg.Edition, cfg.Backup.Dir = config.Edition2027, dir })
-	without := nodeWithKey(t, func(*node.Config) {})
-	file, secret := with.backUp("")
-	var scheduled []string
-	nodetest.WaitFor(t, "a scheduled backup", func() error {
-		if scheduled, _ = filepath.Glob(filepath.Join(dir, "*.backup")); scheduled == nil {
-			return os.ErrNotExist
-		}
-		return nil
-	})
-	for _, args := range []string{file, file + without.forced(), scheduled[0]} {
-		without.says(cli.ExitFailed, "restore "+args, "edition = 2027")
-	}
-	without.wantKeys(http.StatusUnauthorized, secret)
-	if stdout, stderr, _ := clitest.Run(t, nil, "backup", "verify", file); !strings.Contains(stdout, "with edition 2027") {
-		t.Errorf("want the edition in\n%s%s", stdout, stderr)
-	}
-	with.says(cli.ExitDone, "restore "+file+with.forced())
-
-	// A backup of 0.11.0 records no settings.
-	file, secret = without.backUp("")
-	data, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	backup, err := backupfile.Open(bytes.NewReader(data), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	backup.Header.Settings = nil
-	var old bytes.Buffer
-	if _, err := backup.Decrypt(&old); err != nil {
-		t.Fatal(err)
-	}
-	nodetest.WriteFiles(t, map[string][]byte{file: old.Bytes()})
-	with.says(cli.ExitDone, "restore "+file+with.forced(), "from before this node's edition")
-	with.wantKeys(http.StatusOK, secret)
 }
 
 func TestRestore_WithoutAResponseTellsOfTheLevelAndHowToCheck(t *testing.T) {
