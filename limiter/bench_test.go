@@ -21,7 +21,7 @@ func benchLimiter(tb testing.TB) *Limiter {
 			tb.Error(err)
 		}
 	})
-	l.SetState(State{HorizonMillis: 1 << 50, Rosters: []Roster{{Index: 1, Nodes: []string{"a", "b", "c"}}}})
+	l.SetState(State{HorizonMillis: 1 << 50, Strict: true, Rosters: []Roster{{Index: 1, Nodes: []string{"a", "b", "c"}}}})
 	return l
 }
 
@@ -46,7 +46,7 @@ func benchHeir(tb testing.TB) *Limiter {
 		tb.Fatal(err)
 	}
 	defer leaver.Close()
-	state := State{HorizonMillis: 1 << 50, Rosters: []Roster{{Index: 1, Nodes: []string{"a", "b", "c"}}}}
+	state := State{HorizonMillis: 1 << 50, Strict: true, Rosters: []Roster{{Index: 1, Nodes: []string{"a", "b", "c"}}}}
 	leaver.SetState(state)
 	for i := range 1000 {
 		take(leaver, Rule{Limit: 1_000_000, Window: 3600, Algorithm: SlidingWindow}, fmt.Sprint(i), 1)

@@ -82,8 +82,8 @@ func TestDebt_IsWorkedOffByTheTimeNamed(t *testing.T) {
 		}
 		time.Sleep(700 * time.Millisecond)
 		_, first := take(c.node(1), c.rule, "s", 1)
-		if first.RetryAfter < 22 || first.RetryAfter > 30 {
-			t.Fatalf("330 of 100: %+v, want a wait of 2.3 to 3 windows", first)
+		if first.RetryAfter < 22 || first.RetryAfter > 31 {
+			t.Fatalf("330 of 100: %+v, want a wait of 2.3 to 3 windows and the pauses between payments", first)
 		}
 		end := time.Unix(first.ResetAt, 0)
 		for i := 0; time.Until(end) > 2*time.Second; i++ {

@@ -29,9 +29,9 @@ func TestDoubt_SlidingWindowInAPartition(t *testing.T) {
 		var clients sync.WaitGroup
 		end := time.Now().Add(8 * window)
 		for _, limit := range []int64{3, 30} {
-			var worst, worstWhole [8]int64
+			var worst [8]int64
 			defer func() {
-				t.Logf("a limit of %d admits %d in 15/16 of a window, and %d in a whole one", limit, slices.Max(worst[:]), slices.Max(worstWhole[:]))
+				t.Logf("a limit of %d admits %d in a window", limit, slices.Max(worst[:]))
 			}()
 			for seed := range worst {
 				clients.Go(func() {
@@ -45,9 +45,9 @@ func TestDoubt_SlidingWindowInAPartition(t *testing.T) {
 						}
 						time.Sleep(time.Duration(random.Int64N(int64(1+seed) * int64(20*time.Millisecond))))
 					}
-					worst[seed], worstWhole[seed] = mostWithin(passed, window*15/16), mostWithin(passed, window)
+					worst[seed] = mostWithin(passed, window-time.Millisecond) // the limiter counts in whole milliseconds
 					if worst[seed] <= limit || worst[seed] > 2*limit {
-						t.Errorf("seed %d: %d passed in 15/16 of a window, want more than %d and at most twice that", seed, worst[seed], limit)
+						t.Errorf("seed %d: %d passed in a window, want more than %d and at most twice that", seed, worst[seed], limit)
 					}
 				})
 			}

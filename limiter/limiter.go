@@ -140,7 +140,8 @@ func Open(cfg Config) (*Limiter, error) {
 		l.left.Store(true)
 	}
 	err := errors.Join(l.collector.Debts.Open(cfg.Dir, cfg.MaxBuckets, cfg.Logger), l.loadHandoffs(), l.loadSummary(), l.quotas.open(l),
-		l.quotas.loadReported(), l.standIns.open(l), l.doubt.Counts.Open(cfg.Dir, cfg.MaxBuckets, l.instant().Millis), l.raiseHighWater())
+		l.quotas.loadReported(), l.standIns.open(l), l.loadStamps(l.quotas.previousInc),
+		l.doubt.Counts.Open(cfg.Dir, cfg.MaxBuckets, l.instant().Millis), l.raiseHighWater())
 	if err != nil {
 		return nil, errors.Join(err, l.closeFiles())
 	}
@@ -321,6 +322,9 @@ func (l *Limiter) Refund(charges []Charge) {
 // horizon, roster, leave or reset is older than the current one. It cannot order other changes, so pass states in the log's order.
 func (l *Limiter) SetState(s State) {
 	before := l.ledger.View.Load().Newest()
+	if s.Strict {
+		l.doubt.Counts.Strict.Store(true)
+	}
 	l.ledger.SetState(s)
 	l.standIns.follow()
 	l.collector.SetState(&s)
@@ -363,6 +367,9 @@ func (l *Limiter) Close() error {
 		l.ledger.Close()
 		if l.quotas.node != nil {
 			l.quotas.node.Close()
+		}
+		if err := l.saveStamps(); err != nil {
+			l.log.Warn("cannot save the times of admissions; sliding windows may return units late for one window", "error", err)
 		}
 		if err := l.noteCleanShutdown(); err != nil {
 			l.log.Warn("records are not sealed: they will not outlive a reboot", "error", err)

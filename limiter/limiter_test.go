@@ -65,7 +65,7 @@ func openCluster(t testing.TB, n int, change func(i int, c *Config)) *testCluste
 	for i := range n {
 		c.names = append(c.names, fmt.Sprintf("node-%d", i))
 	}
-	c.state = State{HorizonMillis: sim.TestStart + 3_600_000, Rosters: []Roster{{Index: 1, Nodes: c.names, Whole: true}}}
+	c.state = State{HorizonMillis: sim.TestStart + 3_600_000, Rosters: []Roster{{Index: 1, Nodes: c.names, Whole: true}}, Strict: true}
 	t.Cleanup(c.wg.Wait) // after every node is closed and sends no more
 	for i := range n {
 		c.open(t, i, change)
@@ -240,7 +240,7 @@ func TestLimiter_SlidesAcrossNodes(t *testing.T) {
 			}
 		}
 		// One window after they were spent, all units are free again.
-		c.move(t, 28_333_336*60_000-1000)
+		c.move(t, 28_333_336*60_000-50)
 		n = 0
 		for i := range 120 {
 			if o, _ := take(c.node(i), rule, "s", 1); o == Admitted {
@@ -342,14 +342,14 @@ func TestLimiter_Headers(t *testing.T) {
 		last := int64(10)
 		for i := range 10 {
 			o, v := take(c.node(0), rule, "s", 1)
-			if o != Admitted || v.Remaining != last-1 || v.Limit != 10 || v.ResetAt != 28_333_335*60+8 || v.RetryAfter != 0 {
+			if o != Admitted || v.Remaining != last-1 || v.Limit != 10 || v.ResetAt != 28_333_335*60+10 || v.RetryAfter != 0 {
 				t.Fatalf("request %d: %v %+v", i, o, v)
 			}
 			last = v.Remaining
 		}
 		o, v := take(c.node(0), rule, "s", 1)
-		// All ten were spent at 10 s, in the subwindow that began at 7.5 s.
-		if o != Refused || v.Remaining != 0 || v.RetryAfter != 58 || v.ResetAt != 28_333_335*60+8 {
+		// All ten were spent at 10 s.
+		if o != Refused || v.Remaining != 0 || v.RetryAfter != 60 || v.ResetAt != 28_333_335*60+10 {
 			t.Fatalf("refused: %v %+v", o, v)
 		}
 		waitFor(t, "the others know", func() error {

@@ -417,3 +417,38 @@ func TestMark_OfAnEarlierVersion(t *testing.T) {
 		}
 	})
 }
+
+// After a clean restart, each unit still returns one window after its admission. Without the file of stamps, it returns later.
+func TestLimiter_RestartKeepsStamps(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		change func(path string) error
+		want   int
+	}{
+		"intact":  {func(string) error { return nil }, 1},
+		"missing": {os.Remove, 0},
+		"damaged": {func(path string) error { return os.Truncate(path, stampsHead+20) }, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			dirs := inDirs(t, 1)
+			c, hourly := openCluster(t, 1, dirs), Rule{Limit: 2, Window: 3600, Algorithm: SlidingWindow}
+			c.state.HorizonMillis += 3_600_000
+			for i := range int64(2) {
+				c.move(t, sim.TestStart+i*1000)
+				take(c.node(0), hourly, "s", 1)
+			}
+			path := filepath.Join(c.node(0).cfg.Dir, stampsName)
+			c.kill(t, 0)
+			if err := tc.change(path); err != nil {
+				t.Fatal(err)
+			}
+			c.open(t, 0, dirs)
+			c.move(t, sim.TestStart+3_599_999)
+			early := drain(t, c, hourly, "s")
+			c.move(t, sim.TestStart+3_600_000)
+			if got := drain(t, c, hourly, "s"); early != 0 || got != tc.want {
+				t.Errorf("%s: %d admitted just before the hour is over and %d then, want 0 and %d", name, early, got, tc.want)
+			}
+		})
+	}
+}

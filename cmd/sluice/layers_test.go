@@ -89,7 +89,7 @@ var layers = []area{
 			"internal/ledger quota",
 			"internal/tokenbucket internal/window",
 			"internal/table",
-			"internal/arena internal/clock internal/mapped internal/room internal/roster internal/wire",
+			"internal/arena internal/clock internal/mapped internal/room internal/roster internal/stamps internal/wire",
 			"internal/rule",
 			"balance calendar checksum durable longtest",
 		},

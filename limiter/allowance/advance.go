@@ -141,10 +141,10 @@ func (n *Node) spendAdvance(t rule.Instant, e *entry, c *rule.Charge, units int6
 	case units == 0:
 	case covered && units > c.Cost && n.isolated(t):
 		// The outage may be long, and only the journal survives a power loss.
-		n.spend(e, c.Cost)
+		n.spend(t, e, c.Cost)
 		n.addBooking(t, e, c, quota.Booking{Part: a.part, Units: units - c.Cost, Since: e.record.Since, Outlived: true}, false)
 	case covered:
-		n.spend(e, units)
+		n.spend(t, e, units)
 		if units > c.Cost && e.belowHalf() {
 			e.low = true
 		}

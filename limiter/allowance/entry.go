@@ -1,6 +1,7 @@
 package allowance
 
 import (
+	"cmp"
 	"slices"
 
 	"sluice/limiter/internal/rule"
@@ -28,10 +29,13 @@ type entry struct {
 	mine        quota.Allowance // this node's allowance in the record; zero if there is none
 	used, load  int64           // of the record's window; used includes its holds, and other nodes' advances
 	untilMillis int64           // the end of mine.Part
+	// tail is the part of used that returns at the Unix millisecond tailUntil.
+	tail, tailUntil int64
 
 	// The allowance. A request passes if spent + carry + held + advanced + its cost ≤ ceiling.
 	ceiling         int64
 	spent, refunded int64 // totals, which only rise; the file record has them too
+	spentMillis     int64 // when spent last rose in this process, or 0
 	held            int64 // by requests that other limits may still refuse, and by running requests for a balance or slots
 	heldIsolated    int64 // the part of a quota's held that has passed without the allowance
 	heldEarlier     int64 // the part of a balance's held that was admitted before the allowance's era
@@ -154,6 +158,7 @@ func (n *Node) countWindow(e *entry) {
 	window := e.record.Tally(e.id, n.book.Load(), n.Off)
 	e.used = window.Used() + window.Held + n.heldElsewhere(e, e.record.Part)
 	e.load = window.Load()
+	e.tail, e.tailUntil = window.Tail()
 }
 
 // recoverDropped queues what the previous process has spent and refunded, but not reported, of an allowance that a
@@ -250,6 +255,9 @@ func (e *entry) dropped() *quota.Allowance {
 	return &e.record.Dropped[i]
 }
 
+// window returns the entry's parts, with the tail that a strict sliding window has.
+func (n *Node) window(e *entry) quota.Parts { return e.parts().Under(n.book.Load()) }
+
 // presentPart returns the part that contains the log's time or nowMillis, whichever is later.
 func (n *Node) presentPart(e *entry, nowMillis int64) int64 {
 	return e.parts().At(max(n.book.Load().Time, nowMillis))
@@ -280,11 +288,12 @@ func (n *Node) spendCarry(t rule.Instant, e *entry) {
 		units = min(units, e.carryAtItem)
 	}
 	e.setCarry(e.carry - units) // first, so that a crash cannot charge it twice
-	n.spend(e, units)
+	n.spend(t, e, units)
 }
 
 // spend raises the allowance's total, even above the ceiling. The log counts the excess as owed.
-func (n *Node) spend(e *entry, units int64) {
+func (n *Node) spend(t rule.Instant, e *entry, units int64) {
+	e.spentMillis = max(t.Millis, n.book.Load().Time)
 	e.spent = min(e.spent+units, quota.MaxUnits)
 	if n.Off.Keeps(quota.CountInFile) { // otherwise a crash before the next item would lose the charge
 		e.fileRecord.set(wordSpent, e.spent)
@@ -341,9 +350,9 @@ func (n *Node) view(e *entry, limit, nowMillis int64) quota.Tally {
 	if quota.Windowless(e.id) {
 		return e.windowlessView(book)
 	}
-	w := e.record.Tally(e.id, book, n.Off)
+	w, now := e.record.Tally(e.id, book, n.Off), max(book.Time, nowMillis)
 	if !book.IsLost(e.mine.Holder) { // Tally has counted all of a lost allowance as spent already
-		covered := w.Spend(&e.mine, e.spent-e.mine.Spent)
+		covered := w.Spend(&e.mine, e.spent-e.mine.Spent, cmp.Or(e.spentMillis, now))
 		if e.mine.Part < w.Part && n.keepsWholeCosts(e) {
 			w.Owed = e.record.Owed // the ended window may have room for the rest, so it must cause no refusal yet
 		}
@@ -359,7 +368,8 @@ func (n *Node) view(e *entry, limit, nowMillis int64) quota.Tally {
 	for _, r := range e.refunds {
 		w.Book(r.units().Part, -r.units().Units)
 	}
-	w.Roll(e.parts().At(max(book.Time, nowMillis)), limit)
+	w.Roll(e.parts().At(now), limit)
+	w.Expire(now)
 	// These units were served without an allowance. They are added after Roll, so that no ended part pays for them.
 	w.Owed += e.carry + n.unbooked(e, w.Part, n.leaderless())
 	advances, _ := e.advancesIn(w.Part)

@@ -44,6 +44,9 @@ func (n *Node) explainEntry(t rule.Instant, e *entry, v *quota.View) {
 	// The file record has the totals even before a new process has applied its first Sync.
 	v.Allowance = e.fileRecord.words[wordAllowance]
 	v.Spent = e.fileRecord.get(wordSpent)
+	if n.window(e).Tail > 0 {
+		v.SpentAt = e.spentMillis
+	}
 	v.Refunded = e.fileRecord.get(wordRefunded)
 	v.RefundPart = e.fileRecord.get(wordRefundPart)
 	v.Carry = e.carry + n.unbooked(e, e.parts().At(t.Millis), n.leaderless())

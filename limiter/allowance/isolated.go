@@ -34,11 +34,11 @@ func (n *Node) passIsolated(t rule.Instant, e *entry, r *Request) (ok bool) {
 	// The record may lack the bookings that were sent. Leaving them out would let the node spend its share again.
 	advances, isolatedAdvances := e.advancesIn(w.Part)
 	taken := n.unbooked(e, w.Part, true) + e.carry + e.overdrawn() + e.held + isolatedAdvances
-	if taken+r.Charge.Cost > n.isolatedShare(e, w.Part, limit) {
+	if taken+r.Charge.Cost > n.isolatedShare(t, e, w.Part, limit) {
 		return false
 	}
-	parts := e.parts()
-	e.hold(r, w.Part, limit-w.Used()-advances, parts.End(parts.Last(w.Part)))
+	parts := n.window(e)
+	e.hold(r, w.Part, limit-w.Used()-advances, parts.End(parts.Last(w.Part))) // a booking does not say when in its part it was admitted
 	ticket := rule.TicketOf(&r.Charge)
 	ticket.Isolated = true
 	ticket.Booked = n.mayBook()
@@ -50,10 +50,11 @@ func (n *Node) passIsolated(t rule.Instant, e *entry, r *Request) (ok bool) {
 
 // isolatedShare returns what the node may admit without the log in the window that ends with the part last. That is an
 // equal share of the free units. Only the record gives the share, so that a restart does not change it.
-func (n *Node) isolatedShare(e *entry, last, limit int64) int64 {
+func (n *Node) isolatedShare(t rule.Instant, e *entry, last, limit int64) int64 {
 	book := n.book.Load()
 	known := e.record.Tally(e.id, book, n.Off)
 	known.Roll(last, limit)
+	known.Expire(t.Millis)
 	share := max(limit-known.Load(), 0) / int64(max(len(book.Holders), 1))
 	self := book.Holder(n.Node)
 	if self == nil || !quota.IsSlots(e.id) {
@@ -88,7 +89,7 @@ func (n *Node) unbooked(e *entry, last int64, withSent bool) (units int64) {
 		if b.sent && !withSent {
 			continue
 		}
-		inWindow := b.Part >= e.parts().First(last)
+		inWindow := b.Part >= n.window(e).First(last)
 		beforeReset := b.Precedes(&e.record)
 		if inWindow && !beforeReset {
 			units += b.Units

@@ -259,6 +259,9 @@ func (n *Node) build(t rule.Instant, e *entry, p priority, s *quota.Sync) {
 	n.reportTerms(e, &it)
 	n.awaitBookings(e, &it)
 	e.reportCounts(&it)
+	if e.spent > e.mine.Spent && n.window(e).Tail > 0 {
+		it.SpentAt = e.spentMillis
+	}
 
 	// Other nodes can draw the returned units before this node has applied the item. If it went on spending them, they
 	// would be spent twice.

@@ -63,6 +63,7 @@ func (c *crowd) pass(d time.Duration) {
 			}
 			c.changes = nil
 			rules := quota.Open(c, 0)
+			rules.SetLevel(c.level)
 			rules.Advance(c.now.Millis, rule.Forever)
 			c.must(rules.Sync(n.Node, s))
 			c.must(rules.Close())

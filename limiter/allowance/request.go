@@ -107,11 +107,14 @@ func (n *Node) decide(t rule.Instant, e *entry, r *Request, drawn bool) (decided
 
 	firstPart, resetMillis := e.mine.Part, e.untilMillis
 	if r.Charge.Rule.Algorithm == rule.SlidingWindow {
-		parts := e.parts()
+		parts := n.window(e)
 		firstPart = parts.First(e.mine.Part)
-		resetMillis = parts.End(parts.Last(e.mine.Part))
+		resetMillis = parts.FreeAt(t.Millis, e.mine.Part)
 	}
 	remaining := limit - e.used - e.unreported() - e.advanced
+	if t.Millis >= e.tailUntil {
+		remaining += e.tail
+	}
 	if e.refunded > e.mine.Refunded && e.fileRecord.get(wordRefundPart) < firstPart {
 		remaining -= e.refunded - e.mine.Refunded // that refund goes to an earlier window, and frees nothing in this one
 	}
@@ -155,7 +158,7 @@ func (n *Node) refuseQuota(t rule.Instant, e *entry, r *Request, limit int64) (d
 	}
 	w := n.view(e, limit, nowMillis)
 	if w.Used()+r.Total > limit {
-		r.Verdict = quota.UsedUp(t, &w, e.parts(), limit, r.Total)
+		r.Verdict = quota.UsedUp(t, &w, n.window(e), limit, r.Total)
 		n.refusals[r.Verdict.Reason].Add(1)
 		n.noteRefusal(t, e, r, &w)
 		return true
@@ -394,7 +397,7 @@ func (n *Node) finish(t rule.Instant, r *Request, cost int64) (committed bool) {
 		// The allowance that admitted the request is gone, as after a reset. The request must not use up the new limit.
 		n.addLate(e, admittedPart(ticket), cost)
 	default:
-		n.spend(e, cost)
+		n.spend(t, e, cost)
 		if e.belowHalf() {
 			e.low = true
 		}
@@ -503,7 +506,7 @@ func (n *Node) settleDifference(t rule.Instant, e *entry, c *rule.Charge, more i
 		part := n.presentPart(e, t.Millis)
 		n.addBooking(t, e, c, quota.Booking{Part: part, Units: more, Since: e.record.Since}, false)
 	case more > 0 && n.takesCharges(e, t.Millis):
-		n.spend(e, more)
+		n.spend(t, e, more)
 		if e.belowHalf() {
 			e.low = true
 		}
@@ -551,17 +554,21 @@ func (n *Node) Peek(t rule.Instant, c *rule.Charge) rule.Verdict {
 		e = new(*e)
 		r := &e.record
 		r.Spent = slices.Clone(r.Spent)
+		r.Quiet = slices.Clone(r.Quiet)
 		r.Allowances = slices.Clone(r.Allowances)
 		r.Losses = slices.Clone(r.Losses)
 		r.Preview(n.Read, *book, &quota.Item{Quota: c.Quota, Bucket: c.Bucket, Limit: limit})
 	}
 	w := n.view(e, limit, t.Millis)
 	if w.Used()+c.Cost > limit {
-		return quota.UsedUp(t, &w, e.parts(), limit, c.Cost)
+		return quota.UsedUp(t, &w, n.window(e), limit, c.Cost)
 	}
 	v := rule.Verdict{Outcome: rule.Admitted, Limit: limit, Remaining: n.remaining(e, &w, limit)}
-	allFreeIn := w.NextPass(limit, limit) // the first part in which the whole limit is free
-	rule.SetReset(&v, e.parts().End(max(allFreeIn-1, w.Part)))
+	allFreeAt := w.NextPass(e.parts(), limit, limit)
+	if w.Used() == 0 {
+		allFreeAt = e.parts().End(w.Part)
+	}
+	rule.SetReset(&v, allFreeAt)
 	return v
 }
 

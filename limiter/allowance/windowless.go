@@ -172,7 +172,7 @@ func (n *Node) settleWindowless(t rule.Instant, sh *shard, e *entry, c *rule.Cha
 	case e.record.Balance == nil: // slots cost nothing, and a missing balance takes no cost
 	case wasHeld && ticket.Since != e.record.Since: // a new balance must not pay for a request of a deleted one
 	case n.takesCharges(e, t.Millis):
-		n.spend(e, cost)
+		n.spend(t, e, cost)
 		if earlier {
 			e.setRefunded(e.refunded + cost) // after spend, so that a crash cannot give the earlier era the cost of another request
 		}
@@ -250,6 +250,7 @@ func (n *Node) PlanHold(t rule.Instant, c *rule.Charge, at int64) (part quota.Ho
 	w := e.record.Tally(e.id, n.book.Load(), n.Off)
 	limit := e.record.LimitFor(e.id, c.Rule.Limit)
 	w.Roll(part.Item.Dates.Part, limit)
+	w.Expire(at)
 	// The record does not include a refill that is due. That refill may cover the cost.
 	if w.Load()+c.Cost > limit && !e.record.Balance.RefillDue(at) {
 		advances, _ := e.advancesIn(w.Part)

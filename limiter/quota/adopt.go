@@ -79,8 +79,8 @@ func (s *Rules) adoptReports(r *Record, t *Tally, it *Item) {
 	reportsMatter := countsMatter || u.DebtsUntil > s.book.Time
 	overflow := rule.OverflowID(&it.Bucket, g.Span, it.Quota.Rule(0).Algorithm)
 	var taken, debts []Count
-	var lent [rule.SlidingSubwindows]int64 // by age
-	var ahead int64                        // counted in parts that have not begun yet
+	var lent [rule.MaxReach]int64 // by age
+	var ahead int64               // counted in parts that have not begun yet
 	a.Done = true
 	for i := range u.Sources {
 		src := &u.Sources[i]
@@ -135,7 +135,7 @@ func (s *Rules) adoptReports(r *Record, t *Tally, it *Item) {
 // bookLedgerCounts adds the ledger's counts and debts to t. The parts that have ended since the debts were reported pay what they can.
 func (s *Rules) bookLedgerCounts(r *Record, t *Tally, it *Item, counts, debts []Count) {
 	// old is the ledger's window when the first debt was reported. It is rolled to the present apart from t, which is there already.
-	old := Tally{Part: t.Part, parts: t.parts}
+	old := Tally{Part: t.Part, parts: t.parts, grid: t.grid}
 	for _, c := range debts {
 		old.Part = min(old.Part, c.Part)
 		old.Owed = min(old.Owed+max(c.Used, 0), MaxUnits)
@@ -171,7 +171,7 @@ func (u *Upgrade) inDoubt(src *Source, g rule.Grid, part int64) bool {
 //
 // The result is negative if all counts are known, and more was borrowed than lent. That happens because the ledger's records of
 // level 1 count a loan as used by its lender.
-func (s *Rules) mostUnreported(it *Item, limit int64, t *Tally, lent *[rule.SlidingSubwindows]int64) (units, part int64) {
+func (s *Rules) mostUnreported(it *Item, limit int64, t *Tally, lent *[rule.MaxReach]int64) (units, part int64) {
 	u, g := s.upgrade(), GridOf(it.Quota)
 	first := g.First(t.Part)
 	last := first // the last part with unknown counts, which may not have begun yet
@@ -260,6 +260,7 @@ func (r *Record) Preview(read func(key []byte) ([]byte, error), book Book, it *I
 	t := r.Tally(it.Quota, &book, 0)
 	r.dropLost(&book) // t has them as spent, so they would count twice once t is stored
 	t.Roll(PartsOf(it.Quota, r.Cycle).At(book.Time), it.Limit)
+	t.Expire(book.Time)
 	r.Part = t.Part
 	rules := &Rules{store: readOnly(read), book: &book}
 	rules.adopt(r, &t, it)

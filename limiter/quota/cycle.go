@@ -40,6 +40,14 @@ func (p Parts) End(part int64) int64 {
 	return p.Grid.End(part)
 }
 
+// FreeAt returns when a unit returns that is admitted at the time ms in a part, if that part admits no later one.
+func (p Parts) FreeAt(ms, part int64) int64 {
+	if p.Tail > 0 {
+		return p.Grid.FreeAt(ms, part)
+	}
+	return p.End(p.Last(part))
+}
+
 // Dates returns the dates at a time.
 func (p Parts) Dates(at int64) Dates {
 	part := p.At(at)

@@ -31,6 +31,8 @@ type View struct {
 	Held int64 `cbor:"75,keyasint,omitempty"`
 	// Renewal is the node's last one. The Record may have it already.
 	Renewal Renewal `cbor:"110,keyasint,omitzero"`
+	// SpentAt is as in an Item.
+	SpentAt int64 `cbor:"160,keyasint,omitempty"`
 }
 
 // Total is a quota in the whole cluster. Used, Remaining, the Doubts and what is held add up to the limit, unless it is exceeded.
@@ -70,10 +72,10 @@ func Sum(views []View, cost int64) Total {
 	id, limit := views[0].Quota, views[0].Limit
 	newest := Newest(views)
 	book, r := &newest.Book, newest.Record.renewedBy(&newest.Book, views)
-	g := PartsOf(id, r.Cycle)
-	present := g.At(max(book.Time, views[0].At))
+	g, now := PartsOf(id, r.Cycle).Under(book), max(book.Time, views[0].At)
+	present := g.At(now)
 	last := max(present, r.Part)
-	inWindow := func(part int64) bool { return part > last-g.Subwindows && part <= last }
+	inWindow := func(part int64) bool { return part > last-g.Reach() && part <= last }
 	total := Total{Holdings: map[string]Holding{}}
 
 	// The views change the window as if each node had reported and returned everything.
@@ -102,7 +104,7 @@ func Sum(views []View, cost int64) Total {
 			reportedSince := max(a.Spent-v.Spent, 0)
 			v.Carry = max(v.Carry-reportedSince, 0)
 		}
-		covered := w.Spend(a, spent)
+		covered := w.Spend(a, spent, cmp.Or(v.SpentAt, now))
 		left := a.Out - covered
 		w.Allow(a.Part, -left)
 		w.Book(v.RefundPart, -refunded)
@@ -120,6 +122,7 @@ func Sum(views []View, cost int64) Total {
 		a.Out = 0
 	}
 	w.Roll(present, limit)
+	w.Expire(now)
 	w.Owed += carry // after Roll, because the parts that have ended pay nothing of it
 
 	losses := slices.Clone(r.Losses)
@@ -150,7 +153,7 @@ func Sum(views []View, cost int64) Total {
 	case w.Used()+cost <= limit:
 		total.Reason = rule.ReasonRunning
 	default:
-		v := UsedUp(rule.Instant{}, &w, g, limit, cost)
+		v := UsedUp(rule.Instant{Millis: now}, &w, g, limit, cost)
 		total.Reason = v.Reason
 		if cost <= limit { // a higher cost never passes
 			total.Next = v.ResetAtMillis
@@ -163,6 +166,7 @@ func Sum(views []View, cost int64) Total {
 func (r *Record) renewedBy(book *Book, views []View) *Record {
 	c := *r
 	c.Spent = slices.Clone(r.Spent)
+	c.Quiet = slices.Clone(r.Quiet)
 	c.Allowances = slices.Clone(r.Allowances)
 	for _, v := range views {
 		if h := book.Holder(v.Node); h != nil && h.File == v.File {

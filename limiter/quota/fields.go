@@ -129,6 +129,10 @@ func (w writer) book(v *Book) writer {
 		w = w.field(131).int(v.PeriodLength)
 		fields++
 	}
+	if v.Strict {
+		w = w.field(160).flag()
+		fields++
+	}
 	return w.end(start, fields)
 }
 
@@ -180,6 +184,8 @@ func (r *reader) book(v *Book) {
 			v.PeriodEnded = r.int()
 		case 131:
 			v.PeriodLength = r.int()
+		case 160:
+			v.Strict = r.flag()
 		default:
 			r.fail()
 			return
@@ -298,6 +304,13 @@ func (w writer) record(v *Record) writer {
 		w = w.field(140).int(v.EndedLimit)
 		fields++
 	}
+	if len(v.Quiet) > 0 {
+		w = w.field(160).list(len(v.Quiet))
+		for i := range v.Quiet {
+			w = w.int(v.Quiet[i])
+		}
+		fields++
+	}
 	return w.end(start, fields)
 }
 
@@ -378,6 +391,11 @@ func (r *reader) record(v *Record) {
 			r.units(&v.Ended)
 		case 140:
 			v.EndedLimit = r.int()
+		case 160:
+			v.Quiet = elements(r, old.Quiet)
+			for i := range v.Quiet {
+				v.Quiet[i] = r.int()
+			}
 		default:
 			r.fail()
 			return
@@ -571,6 +589,10 @@ func (w writer) item(v *Item) writer {
 		w = w.field(112).refillDates(v.NextRefill)
 		fields++
 	}
+	if v.SpentAt != 0 {
+		w = w.field(160).int(v.SpentAt)
+		fields++
+	}
 	return w.end(start, fields)
 }
 
@@ -642,6 +664,8 @@ func (r *reader) item(v *Item) {
 		case 112:
 			v.NextRefill = reuse(old.NextRefill)
 			r.refillDates(v.NextRefill)
+		case 160:
+			v.SpentAt = r.int()
 		default:
 			r.fail()
 			return

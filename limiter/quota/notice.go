@@ -36,7 +36,7 @@ const maxNotified = 128
 func (r *Record) notified(t *Tally, percent, limit int64) bool {
 	return slices.ContainsFunc(r.Notified, func(n Notified) bool {
 		sameLimit := n.Limit == 0 || max(n.Limit, 0) == limit // see Notified.Limit for 0 and -1
-		return n.Percent == percent && t.inWindow(n.Part) && sameLimit
+		return n.Percent == percent && t.notices(n.Part) && sameLimit
 	})
 }
 
@@ -95,7 +95,7 @@ func (s *Rules) notify(r *Record, t *Tally, it *Item) {
 	if cutOff {
 		reached = max(spent, limit)
 	}
-	r.Notified = slices.DeleteFunc(r.Notified, func(n Notified) bool { return !t.inWindow(n.Part) })
+	r.Notified = slices.DeleteFunc(r.Notified, func(n Notified) bool { return !t.notices(n.Part) })
 	for _, percent := range slices.Sorted(slices.Values(label.Policy.NotifyAt)) {
 		threshold := max(rule.CeilDiv(limit*percent, 100), 1)
 		if reached < threshold || r.notified(t, percent, limit) {

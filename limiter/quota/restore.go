@@ -155,6 +155,8 @@ func (m *Merge) book(values [2][]byte) error {
 	}
 	b.Counter = max(b.Counter, from.Counter) // new numbers must be above those in the backup's balances
 	b.Time = max(b.Time, from.Time)
+	b.Strict = b.Strict || from.Strict
+	from.Strict = b.Strict
 	m.books = books[:]
 	m.since = b.next()
 	m.newIDByOld = map[uint64]uint64{}
@@ -306,6 +308,7 @@ func (r *Record) dropLost(book *Book) {
 
 // add adds what is spent and owed in u, which has the same present part.
 func (t *Tally) add(u *Tally) {
+	t.mergeQuiet(u)
 	for age, units := range u.spent {
 		t.spent[age] = min(t.spent[age]+units, MaxUnits)
 	}
@@ -316,6 +319,7 @@ func (t *Tally) add(u *Tally) {
 // raiseTo takes the higher count of each part from t and u, which have the same present part. One side may already have paid
 // what the other still owes. So the new debt is the higher total, debts included, minus the merged counts.
 func (t *Tally) raiseTo(u *Tally) {
+	t.mergeQuiet(u)
 	total := max(sum(t.spent[:])+t.Owed, sum(u.spent[:])+u.Owed)
 	for age, units := range u.spent {
 		t.spent[age] = max(t.spent[age], units)

@@ -88,6 +88,8 @@ type Item struct {
 	Renewal Renewal `cbor:"111,keyasint,omitzero"`
 	// NextRefill is for Balance.Next. It requires RenewalsLevel too.
 	NextRefill *RefillDates `cbor:"112,keyasint,omitempty"`
+	// SpentAt is when Spent last rose, or 0 if the node does not know that. Only a sliding window has it, from StrictLevel on.
+	SpentAt int64 `cbor:"160,keyasint,omitempty"`
 }
 
 // Dates are the part that contains a time, and the bounds of that part. The proposer computes them, because the replicas' tables of
@@ -164,7 +166,7 @@ const TermsLevel = 6
 const AdvancesLevel = 7
 
 // NewestLevel is the highest level that a cluster of this version can have. The simulators run at it.
-const NewestLevel = NoticesLevel
+const NewestLevel = StrictLevel
 
 // SetLevel gives the rules the cluster's level at this entry of the log. Without it, they are those of the first release with quotas.
 func (s *Rules) SetLevel(level uint64) { s.level = level }
@@ -216,6 +218,7 @@ func (s *Rules) Advance(stamp, horizon int64) {
 		s.book.Time = stamp
 	}
 	s.book.Behind = s.capped && s.level >= PeriodEndLevel
+	s.book.Strict = s.level >= StrictLevel
 	s.forgetDistantEnd()
 }
 
@@ -436,7 +439,7 @@ func (s *Rules) countTotals(r *Record, t *Tally, a *Allowance, it *Item) {
 		// A high cost must not take the units that other requests hold, or their costs would no longer be covered.
 		payer.Out = max(a.Out-it.Keep, 0)
 	}
-	covered := t.Spend(&payer, spent)
+	covered := t.Spend(&payer, spent, cmp.Or(it.SpentAt, s.book.Time))
 	a.Spent += spent
 	a.Out -= covered
 
@@ -517,6 +520,7 @@ func (s *Rules) moveToPresent(id ID, r *Record, t *Tally, dates Dates, limit int
 	}
 	// The parts since the last item pay the debt at the new limit. At an old and lower one, it would last too long and refuse requests.
 	s.roll(r, t, part, limit)
+	t.Expire(now)
 	r.At = now
 	r.Part = t.Part
 }

@@ -26,6 +26,8 @@ const (
 	OnlyEmptyMoves
 	// OutStaysInPart: the allowance of an ended part is in the load as long as the part is in the window.
 	OutStaysInPart
+	// TailCounts: the units of a sliding window's tail count until their last admission is a window old.
+	TailCounts
 	// OwedCounts: a debt is part of the load.
 	OwedCounts
 	// IdlePartsPay: parts without any item pay debts too.

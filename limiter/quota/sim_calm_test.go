@@ -125,7 +125,7 @@ func (w *world) away(q *subject) (units int64) {
 		down := slices.ContainsFunc(w.nodes, func(n *node) bool {
 			return n.process == nil && book.Holder(n.name) != nil && book.Holder(n.name).ID == a.Holder
 		})
-		units += pick(down && q.inWindow(a.Part, q.grid.At(w.now)), a.Out, 0)
+		units += pick(down && q.reaches(a.Part, q.grid.At(w.now)) && a.Part <= q.grid.At(w.now), a.Out, 0)
 	}
 	return units + q.reserved(w.log.record(w.log.last(), q), q.grid.At(w.now))
 }
@@ -209,7 +209,7 @@ func (w *world) payDebts(q *subject) {
 		for w.now += w.Int64N(4 * maxSkew); ; w.now = q.grid.End(q.grid.At(w.now-maxSkew)) + maxSkew {
 			total := a + b
 			for part, units := range sent {
-				total += pick(part >= q.grid.First(q.grid.At(w.now-maxSkew)), units, 0)
+				total += pick(q.reaches(part, q.grid.At(w.now-maxSkew)), units, 0)
 			}
 			if total <= q.limit {
 				break

@@ -148,7 +148,7 @@ func (w *world) addSubject(tenant string) *subject {
 	day, _ := calendar.New("day", "Europe/Berlin", 0)
 	rl := oneOf(w, rule.Rule{Algorithm: rule.FixedWindow, Window: 2}, rule.Rule{Algorithm: rule.SlidingWindow, Window: 5},
 		rule.Rule{Algorithm: rule.FixedWindow, Window: int64(day)})
-	q := &subject{name: fmt.Sprint("q", len(w.subjects)), grid: rule.GridOf(&rl), limit: w.newLimit()}
+	q := &subject{name: fmt.Sprint("q", len(w.subjects)), grid: rule.GridOf(&rl), limit: w.newLimit(), level: &w.level}
 	q.id, w.subjects = rule.NewQuotaID(tenant, "policy", rl, []byte(q.name)), append(w.subjects, q)
 	w.trace("%s (%x) has the limit %d in %d parts of %d ms", q.name, q.id[18:21], q.limit, q.grid.Subwindows, q.grid.Length()/q.grid.Subwindows)
 	return q

@@ -15,6 +15,7 @@ type subject struct {
 	name     string
 	id       quota.ID
 	grid     rule.Grid
+	level    *uint64 // the cluster's
 	limit    int64
 	highest  int64 // of all its limits so far
 	invented bool  // by the tenant that goes beyond its bounds
@@ -31,6 +32,8 @@ type event struct {
 	limit       int64 // of an advance
 	earlier     int64 // by how many parts an overage's request was admitted before it
 	index       int   // an advance was admitted by the state after this entry, or an earlier one
+	at          int64 // the true time of an advance, also for its refund
+	strict      bool  // its node knew that windows are strict
 	committed   bool  // the request has spent the advance that it held
 	file        *file
 	process     *process
@@ -114,7 +117,7 @@ func (q *subject) most(era int, last int64, reported bool) int64 {
 		if moves || e.outlived {
 			return e.era >= era
 		}
-		return e.era >= era && e.part >= q.grid.First(last) && (e.kind != refund || reported && e.arrives())
+		return e.era >= era && q.reaches(e.part, last) && (e.kind != refund || reported && e.arrives())
 	})
 }
 
@@ -175,6 +178,7 @@ func (w *world) admitted(n *node, r *request, c *charge) {
 	q, ticket, limit, record := c.subject, rule.TicketOf(&c.Charge), c.Charge.Rule.Limit, w.log.record(n.applied, c.subject)
 	e := &event{kind: advance, units: c.Charge.Cost, part: ticket.Charged - 1, limit: limit, index: n.visible, file: n.file, process: n.process}
 	e.era = q.era(pick(ticket.Since == record.Since, n.applied, n.visible))
+	e.at, e.strict = w.now, n.Book().Strict
 	c.advance, q.events = e, append(q.events, e)
 	if ticket.Isolated {
 		w.check(w.config.Available && (n.Pending() || n.Leaderless() || w.mono >= r.arrivedMono+int64(allowance.MaxWait)), "over: %s has admitted a request without the log", n.name)
@@ -191,6 +195,7 @@ func (w *world) admitted(n *node, r *request, c *charge) {
 		known := q.admittedIn(e.era, e.part, e.index)
 		w.check(known <= limit || w.upgrading, "over a lowered limit: %d of %d", known, limit)
 	}
+	w.checkSpan(n, q, e)
 	// Until a node has applied a restore, it cannot know what the backup has added.
 	for last := e.part; last <= q.grid.Last(e.part) && n.applied >= w.log.restoredAt; last++ {
 		var highest int64
@@ -220,6 +225,7 @@ func (w *world) settled(n *node, c *charge, ticket rule.Ticket, more int64) {
 		e.forfeit = a.period == 0 // the node's clock may be ahead, so that the advance was booked in another part
 	case more < 0:
 		e.kind, e.part, e.era, e.index, e.volatile = refund, a.part, a.era, a.index, w.log.record(n.visible, q).Since != ticket.Since
+		e.at, e.strict = a.at, a.strict
 	case a != nil:
 		e.era, e.blind = a.era, e.blind || a.blind
 		e.earlier = max(e.part-a.part, 0)
@@ -314,7 +320,7 @@ func (w *world) stuck(q *subject, last int64) (units int64) {
 	for _, a := range w.log.record(w.log.last(), q).Allowances {
 		runs := slices.ContainsFunc(w.up(), func(n *node) bool { return book.Holder(n.name).ID == a.Holder })
 		lostEarlier := slices.ContainsFunc(book.Lost, func(h quota.LostHolder) bool { return h.ID == a.Holder && h.At < a.From })
-		units += pick(!runs && !lostEarlier && q.inWindow(a.Part, last), a.Out, 0)
+		units += pick(!runs && !lostEarlier && q.reaches(a.Part, last) && a.Part <= last, a.Out, 0)
 	}
 	return units + q.reserved(w.log.record(w.log.last(), q), last)
 }

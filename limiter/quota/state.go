@@ -46,6 +46,8 @@ type Book struct {
 	PeriodEnded int64 `cbor:"130,keyasint,omitempty"`
 	// PeriodLength is about how long that period was, in milliseconds.
 	PeriodLength int64 `cbor:"131,keyasint,omitempty"`
+	// Strict is true from the first command at StrictLevel on.
+	Strict bool `cbor:"160,keyasint,omitempty"`
 }
 
 // Holder is a node together with the file in which it counts. A node with a new file is a new holder.
@@ -183,6 +185,9 @@ type Record struct {
 	Ended Units `cbor:"120,keyasint,omitzero"`
 	// EndedLimit is the limit that Ended refers to. It is 0 if that window has ended below WholeCostLevel.
 	EndedLimit int64 `cbor:"140,keyasint,omitempty"`
+	// Quiet says for each element of Spent how long before the end of its part the last unit was admitted, or 0 if that is unknown. Only
+	// a strict sliding window has it.
+	Quiet []int64 `cbor:"160,keyasint,omitempty"`
 
 	// A reset keeps the fields below. Cycle is zero unless the quota's owner has a billing day or a time zone.
 	Cycle    calendar.Cycle `cbor:"55,keyasint,omitzero"`

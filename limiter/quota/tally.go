@@ -5,9 +5,13 @@ import "sluice/limiter/internal/rule"
 // Tally is the arithmetic of one quota's window. It is a value without pointers, so a node can advance a copy to its own time.
 type Tally struct {
 	Part  int64 // the present part
-	parts int64 // the number of parts in a window
+	parts int64 // the number of parts into which a window reaches
+	grid  rule.Grid
+	now   int64 // the time of the last Expire, or 0
 	// spent and out are indexed by age: 0 is the present part. out is what the allowances of that part may still spend.
-	spent, out [rule.SlidingSubwindows]int64
+	spent, out [rule.MaxReach]int64
+	// quiet is as in a Record.
+	quiet [rule.MaxReach]int64
 	// next has the same for the part after the present one. It is zero without successors.
 	next nextPart
 	Owed int64
@@ -22,8 +26,10 @@ func (r *Record) Tally(id ID, book *Book, off Safeguards) Tally {
 	if Windowless(id) {
 		return r.TallyWithout(0, id, book)
 	}
-	t := Tally{Part: r.Part, Held: r.held(), parts: GridOf(id).Subwindows, Owed: r.Owed, off: off}
+	g := GridOf(id).WithTail(book.Strict)
+	t := Tally{Part: r.Part, Held: r.held(), parts: g.Reach(), grid: g, Owed: r.Owed, off: off}
 	copy(t.spent[:t.parts], r.Spent)
+	copy(t.quiet[:t.parts], r.Quiet)
 	t.Allow(r.Adoption.Part, r.Adoption.Reserved)
 	t.next.spent = r.SpentAhead
 	for i := range r.Allowances {
@@ -53,6 +59,10 @@ func (r *Record) store(t *Tally) {
 	r.Owed = t.Owed
 	r.Spent = append(r.Spent[:0], t.spent[:n]...)
 	r.SpentAhead = t.next.spent
+	r.Quiet = r.Quiet[:0]
+	for age := range n * t.grid.Tail {
+		r.Quiet = append(r.Quiet, t.quiet[age]*int64(rule.Bit(t.spent[age] > 0)))
+	}
 }
 
 // inWindow reports whether a part belongs to the window.
@@ -65,11 +75,7 @@ func (t *Tally) keeps(l Loss) bool {
 }
 
 // Book adds units, which are negative for a refund, to what was spent in a part. It ignores a part outside the window.
-func (t *Tally) Book(part, units int64) {
-	if t.inWindow(part) {
-		t.spent[t.Part-part] = min(max(t.spent[t.Part-part]+units, 0), MaxUnits)
-	}
-}
+func (t *Tally) Book(part, units int64) { t.bookAt(part, units, rule.Forever) }
 
 // Allow adds units, which may be negative, to the allowances of a part. It ignores a part outside the window.
 func (t *Tally) Allow(part, units int64) {
@@ -100,11 +106,11 @@ func (t *Tally) loseSuccessor(part, units int64) {
 }
 
 // Spend counts units that were spent from the allowance a, and returns how many of them a covers. The rest is owed.
-// It does not change a.
-func (t *Tally) Spend(a *Allowance, units int64) (covered int64) {
+// The last of them was spent at the time ms. Spend does not change a.
+func (t *Tally) Spend(a *Allowance, units, ms int64) (covered int64) {
 	covered = min(units, a.Out)
 	t.Allow(a.Part, -covered)
-	t.Book(a.Part, covered)
+	t.bookAt(a.Part, covered, ms)
 	t.Owed = min(t.Owed+units-covered, MaxUnits)
 	return covered
 }
@@ -132,7 +138,7 @@ func (t *Tally) pay(limit int64) { t.payUpTo(t.Owed, limit) }
 func (t *Tally) payUpTo(units, limit int64) {
 	room := limit - t.Load() + t.Owed + t.Held // the debt and the holds are in the load, but fill no part
 	units = max(min(units, t.Owed, room), 0)
-	t.spent[0] += units
+	t.bookAt(t.Part, units, t.now)
 	t.Owed -= units
 }
 
@@ -140,15 +146,17 @@ func (t *Tally) payUpTo(units, limit int64) {
 func (t *Tally) Roll(part, limit int64) {
 	// Parts without any request pay too. Otherwise a customer who has waited would still be refused for the debt.
 	for t.Part < part && t.Owed > 0 && limit > 0 {
+		t.endTail()
 		t.pay(limit)
 		if t.off.Lacks(IdlePartsPay) {
 			break
 		}
 		if sum(t.spent[:t.parts]) == limit && sum(t.out[:t.parts]) == 0 && t.next == (nextPart{}) {
 			// Each further window pays exactly the limit, in the same parts. Skip them, because a debt can last for years.
-			windows := min((part-t.Part-1)/t.parts, t.Owed/limit)
-			t.Part += windows * t.parts
+			windows := min((part-t.Part-1)/t.period(), t.Owed/limit)
+			t.Part += windows * t.period()
 			t.Owed -= windows * limit
+			t.requiet(windows)
 		}
 		t.shift(1)
 	}
@@ -156,6 +164,9 @@ func (t *Tally) Roll(part, limit int64) {
 		t.shift(part - t.Part)
 	}
 }
+
+// period returns after how many parts a window repeats.
+func (t *Tally) period() int64 { return t.parts - t.grid.Tail }
 
 // overLimit returns the part of the debt that the window has no room for.
 func (t *Tally) overLimit(limit int64) int64 { return max(min(t.Owed, t.Used()-limit), 0) }
@@ -168,42 +179,48 @@ func (t *Tally) shift(n int64) {
 	n = min(n, t.parts)
 	copy(t.spent[n:t.parts], t.spent[:])
 	copy(t.out[n:t.parts], t.out[:])
+	copy(t.quiet[n:t.parts], t.quiet[:])
 	clear(t.spent[:n])
+	clear(t.quiet[:n])
 	clear(t.out[:n])
 	t.Book(next, nextUnits.spent)
 	t.AllowSuccessor(next, nextUnits.out)
 }
 
-// NextPass returns the first part in which the limit has room for cost, if nothing more is spent. The cost must be from 1 to limit.
-func (t *Tally) NextPass(limit, cost int64) int64 {
+// NextPass returns when the limit has room for cost, if nothing more is spent. If it has room now, that is the start of the present
+// part. The cost must be from 1 to limit.
+func (t *Tally) NextPass(g Parts, limit, cost int64) int64 {
 	const farthest = 100_000 // windows; later times could overflow
 	u := *t
 	if u.Owed/limit > farthest {
-		return u.Part + farthest*u.parts
+		return g.Begin(u.Part + farthest*u.period())
 	}
 	// Skip the windows that the debt is sure to fill, and search the rest part by part.
 	filled := max(u.Owed/limit-2, 0)
-	u.Roll(u.Part+filled*u.parts, limit)
+	u.Roll(u.Part+filled*u.period(), limit)
 	for u.Used()+cost > limit {
+		if units, until := u.Tail(); u.Used()-units+cost <= limit {
+			return until
+		}
 		u.Roll(u.Part+1, limit)
 	}
-	return u.Part
+	return g.Begin(u.Part)
 }
 
 // UsedUp returns the refusal of a cost that does not fit into the window w, even if all allowances come back.
 func UsedUp(t rule.Instant, w *Tally, g Parts, limit, cost int64) rule.Verdict {
 	v := rule.Verdict{Outcome: rule.Refused, Reason: rule.ReasonUsedUp, Limit: limit, Remaining: max(limit-w.Used(), 0)}
-	last := g.Last(w.Part) // the last part in which the cost does not pass
+	at := g.FreeAt(t.Millis, w.Part)
 	if cost > limit {
 		v.Reason = rule.ReasonCost
 	} else {
-		last = w.NextPass(limit, cost) - 1
+		at = w.NextPass(g, limit, cost)
 	}
 	v.Debt = w.overLimit(limit)
 	if v.Debt > 0 {
 		v.Reason = rule.ReasonDebt
 	}
-	rule.SetReset(&v, g.End(last))
+	rule.SetReset(&v, at)
 	waitMillis := max(v.ResetAtMillis-t.Millis, 0)
 	v.RetryAfter = max(rule.CeilDiv(waitMillis, 1000), 1)
 	return v

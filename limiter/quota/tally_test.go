@@ -3,6 +3,8 @@ package quota
 import (
 	"math/rand/v2"
 	"testing"
+
+	"sluice/limiter/internal/rule"
 )
 
 // rollNaively moves on one part at a time.
@@ -20,6 +22,7 @@ func rollNaively(w Tally, part, limit int64) Tally {
 
 func TestTally_RollSkipsExactly(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 1))
+	g := Parts{Grid: rule.NewGrid(16_000, rule.SlidingWindow)}
 	for range 5000 {
 		w := Tally{Part: 1000, parts: 1 + 15*random.Int64N(2), Owed: random.Int64N(1 + random.Int64N(500))}
 		for range random.IntN(6) {
@@ -39,8 +42,33 @@ func TestTally_RollSkipsExactly(t *testing.T) {
 		for first.Used()+cost > limit {
 			first = rollNaively(first, first.Part+1, limit)
 		}
-		if got := w.NextPass(limit, cost); got != first.Part {
+		if got := g.At(w.NextPass(g, limit, cost)); got != first.Part {
 			t.Fatalf("%+v lets %d of %d pass in part %d, want %d", w, cost, limit, got, first.Part)
+		}
+	}
+}
+
+// A strict window pays a debt as fast as one without a tail, and a skip over whole windows changes nothing.
+func TestTally_RollWithATail(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	g := rule.NewGrid(10_000, rule.SlidingWindow).WithTail(true)
+	for range 2000 {
+		plain := Tally{Part: 1000, parts: g.Subwindows, Owed: random.Int64N(1 + random.Int64N(500))}
+		w := Tally{Part: plain.Part, parts: g.Reach(), grid: g, Owed: plain.Owed}
+		for range random.IntN(6) {
+			part, units := w.Part-random.Int64N(w.parts), random.Int64N(15)
+			w.bookAt(part, units, g.Begin(part)+random.Int64N(600))
+			plain.Book(part, units)
+		}
+		part, limit := w.Part+random.Int64N(40*w.parts), random.Int64N(40)
+		stepped := w
+		for stepped.Part < part {
+			stepped.Roll(stepped.Part+1, limit)
+		}
+		w.Roll(part, limit)
+		plain.Roll(part, limit)
+		if tail, _ := w.Tail(); w != stepped || w.Used()-tail != plain.Used() {
+			t.Fatalf("at the limit %d: got %+v, want %+v, and without the tail %+v", limit, w, stepped, plain)
 		}
 	}
 }

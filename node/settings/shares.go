@@ -27,6 +27,7 @@ func (lv *Live) LimiterNow() limiter.State {
 	s.Quotas = lv.fsm.Level() >= state.LevelOf(state.TypeSyncQuotas)
 	s.RecordGrants = lv.fsm.Level() >= state.Level8
 	s.ReportJumps = lv.fsm.Level() >= state.Level9
+	s.Strict = lv.fsm.Level() >= state.Level16
 	lv.Adopt()
 	return s
 }

@@ -24,6 +24,7 @@ func TestLevelOf(t *testing.T) {
 		8:  {320, 321, 330, 331},
 		9:  {322, 323},
 		10: {334, 387, 390},
+		15: {400, 401},
 	}
 	for _, number := range append(state.CommandTypes(), 65535) {
 		want := state.Level

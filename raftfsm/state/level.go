@@ -6,7 +6,7 @@ package state
 // A cluster has a level too, as part of its state. The leader lets no command above that level into the log, and raises the
 // level only after every member has confirmed that it knows the new one. So an older version never finds an entry at which it
 // would have to stop. A database or snapshot of a higher level than Level is refused.
-const Level uint64 = Level15
+const Level uint64 = Level16
 
 // The levels, and what each changed. Other code names a level by one of these constants. The table of commands has the level of
 // each command, and the tag "level" has that of a field. A constant such as [OwnerLevel] is an alias that a release has exported.
@@ -153,6 +153,11 @@ const (
 	//   - Only requests, settlements and imports cause a quota's notices. A notice that lacks its period's dates asks for them.
 	//   - Deleting a balance that is not empty has another outcome than outdated dates.
 	Level15 = 15
+
+	// Level16 is the level of 0.16.0.
+	//   - A sliding window keeps its limit in every span of one window. The limiter's packets have hints and releases for that.
+	//     A quota's record knows when each part had its last admission.
+	Level16 = 16
 )
 
 // RaiseLevel raises the cluster's level; a lower or equal one changes nothing. Refused with CodeInvalid if it is above Level: a

@@ -25,6 +25,7 @@ func TestLevels_OfTheLimiterAgree(t *testing.T) {
 		{"TakenFromLevel", quota.TakenFromLevel, Level12},
 		{"DatesLevel", quota.DatesLevel, Level14},
 		{"NoticesLevel", quota.NoticesLevel, Level15},
+		{"StrictLevel", quota.StrictLevel, Level16},
 		{"NewestLevel, at which the simulators run,", quota.NewestLevel, Level},
 	} {
 		if tt.got != tt.want {

@@ -111,11 +111,8 @@ func (f *fake) verify(node int, w http.ResponseWriter, key string) {
 	}
 	e := f.used[fmt.Sprint(key, node)]
 	if e == nil {
-		e = &exact{limit: limit - f.stingy, length: f.window * 1e6, parts: 16, used: map[int64]int64{}}
+		e = &exact{limit: limit - f.stingy, length: f.window * 1000, fixed: f.fixed}
 		f.used[fmt.Sprint(key, node)] = e
-	}
-	if f.fixed {
-		e.parts = 1
 	}
 	reset, admitted := e.take(time.Now().UnixMicro())
 	h := w.Header()
@@ -123,7 +120,7 @@ func (f *fake) verify(node int, w http.ResponseWriter, key string) {
 	h.Set("X-RateLimit-Window", fmt.Sprint(f.window))
 	h.Set("X-RateLimit-Reset", fmt.Sprint(reset+f.ahead*f.window))
 	if !f.noDebug {
-		h.Set("X-RateLimit-Debug", fmt.Sprintf("waited=%d", len(e.used)%2))
+		h.Set("X-RateLimit-Debug", fmt.Sprintf("waited=%d", len(e.passed)%2))
 	}
 	if !admitted {
 		w.WriteHeader(http.StatusTooManyRequests)

@@ -94,9 +94,9 @@ const second = int64(time.Second / time.Microsecond)
 
 // Check judges all answers about one bucket.
 //
-// A sliding window has 16 parts and a fixed window one. No run of so many consecutive parts admits more than the limit. An admission
-// lies in one of the parts between Sent and Received that fit its Reset. A run is charged only with the admissions that must lie in
-// it, so no correct cluster can exceed the bound.
+// A sliding window has a part for each millisecond, and a fixed window one. No run of so many consecutive parts admits more than the
+// limit. An admission lies in one of the parts between Sent and Received. In a fixed window, that part must fit its Reset.
+// A run is charged only with the admissions that must lie in it, so no correct cluster can exceed the bound.
 //
 // Unused limit counts as missing if the client asked for more than the limit in that window, kept asking for bounds.After, and
 // was refused to the end. The amount is what was available bounds.After before the end, minus what was admitted.
@@ -140,13 +140,13 @@ func unfair(rule Rule, bounds Bounds, samples []Sample) (count int) {
 
 func (r Rule) parts() int64 {
 	if r.Sliding {
-		return 16
+		return r.Window * 1000
 	}
 	return 1
 }
 
 // part returns the number of the part that holds a time in Unix microseconds. Nodes read whole milliseconds.
-func (r Rule) part(micros int64) int64 { return micros / 1000 * r.parts() / (r.Window * 1000) }
+func (r Rule) part(micros int64) int64 { return micros / 1000 / (r.Window * 1000 / r.parts()) }
 
 // partRange holds the earliest and the latest part in which a request can have been decided.
 type partRange struct{ first, last int64 }
@@ -155,8 +155,9 @@ type partRange struct{ first, last int64 }
 func (r Rule) place(s *Sample, skew int64) (in partRange, named bool) {
 	in = partRange{r.part(s.Sent - skew), r.part(s.Received + skew)}
 	told := partRange{max(in.first, r.part((s.Reset-1)*second)+1-r.parts()), min(in.last, r.part(s.Reset*second)-r.parts())}
-	if told.first > told.last || r.Sliding && s.Outcome == Refused {
-		return in, false
+	named = told.first <= told.last
+	if !named || r.Sliding { // the Resets of a sliding window are by different nodes' clocks
+		return in, named
 	}
 	return told, true
 }
@@ -184,18 +185,37 @@ func checkWindows(rule Rule, bounds Bounds, samples []Sample) (j Judgement) {
 		}
 		t.Admitted++
 		admitted[in]++
-		if !slices.Contains(t.runs, in.last) {
-			t.runs = append(t.runs, in.last)
-		}
+		t.runs = append(t.runs, in.last)
 		if !named {
 			j.Misnamed++
 		}
 	}
+	inRun := runCounter(rule, admitted)
 	for _, t := range byWindow {
-		j.Windows = append(j.Windows, t.judge(rule, admitted, skew, bounds.After.Microseconds()))
+		j.Windows = append(j.Windows, t.judge(rule, admitted, inRun, skew, bounds.After.Microseconds()))
 	}
 	slices.SortFunc(j.Windows, func(a, b Window) int { return cmp.Compare(a.End, b.End) })
 	return j
+}
+
+// runCounter returns a function that counts the admissions which must lie in the run that ends with a part.
+func runCounter(rule Rule, admitted map[partRange]int64) func(end int64) int64 {
+	var enter, leave []int64 // for each admission, the end of the first run that must contain it, and of the first after those
+	for in, count := range admitted {
+		if in.last >= in.first+rule.parts() {
+			continue
+		}
+		for range count {
+			enter, leave = append(enter, in.last), append(leave, in.first+rule.parts())
+		}
+	}
+	slices.Sort(enter)
+	slices.Sort(leave)
+	return func(end int64) int64 {
+		entered, _ := slices.BinarySearch(enter, end+1)
+		left, _ := slices.BinarySearch(leave, end+1)
+		return int64(entered - left)
+	}
 }
 
 // tally is one window on the way. Times are Unix microseconds.
@@ -206,16 +226,10 @@ type tally struct {
 	runs        []int64 // the last parts of the runs that end with one of its admissions
 }
 
-func (t *tally) judge(rule Rule, admitted map[partRange]int64, skew, after int64) Window {
+func (t *tally) judge(rule Rule, admitted map[partRange]int64, inRun func(end int64) int64, skew, after int64) Window {
 	w := t.Window
 	for _, end := range t.runs {
-		over := -rule.Limit
-		for in, count := range admitted {
-			if in.first > end-rule.parts() && in.last <= end {
-				over += count
-			}
-		}
-		w.Over = max(w.Over, float64(over))
+		w.Over = max(w.Over, float64(inRun(end)-rule.Limit))
 	}
 
 	// Nobody can have anything once the window is over, whatever an answer took to come.

@@ -26,7 +26,7 @@ func at(outcome accuracy.Outcome, from int64, millis ...int64) []accuracy.Sample
 // slid is at for admissions of a sliding window, at millis after origin.
 func slid(count int, millis int64) []accuracy.Sample {
 	t := origin*1e6 + millis*1e3
-	return slices.Repeat([]accuracy.Sample{{Outcome: accuracy.Admitted, Reset: origin + 10 + (millis/625*625+999)/1000, Sent: t, Received: t}}, count)
+	return slices.Repeat([]accuracy.Sample{{Outcome: accuracy.Admitted, Reset: origin + 10 + (millis+999)/1000, Sent: t, Received: t}}, count)
 }
 
 // times repeats a moment.
@@ -50,10 +50,10 @@ func TestCheck_Over(t *testing.T) {
 			at(accuracy.Undecided, 0, times(5, 100)...), at(accuracy.Failed, 0, times(5, 100)...)}},
 		{name: "fixed windows meet", rule: fixed, samples: [][]accuracy.Sample{at(accuracy.Admitted, 0, times(10, 9999)...), at(accuracy.Admitted, 10, times(10, 0)...)}},
 		{name: "sliding windows do not", rule: sliding, samples: [][]accuracy.Sample{slid(10, 9999), slid(10, 10_000)}, over: 10},
-		{name: "16 parts later", rule: sliding, samples: [][]accuracy.Sample{slid(10, 5600), slid(10, 15_000)}},
-		{name: "15 parts later", rule: sliding, samples: [][]accuracy.Sample{slid(10, 5600), slid(1, 14_999)}, over: 1},
-		{name: "15 parts, but for the skew", rule: sliding, skew: time.Millisecond, samples: [][]accuracy.Sample{slid(10, 5600), slid(1, 14_999)}},
-		{name: "the reset tells despite the skew", rule: sliding, skew: time.Minute, samples: [][]accuracy.Sample{slid(10, 5600), slid(1, 13_000)}, over: 1},
+		{name: "a window later", rule: sliding, samples: [][]accuracy.Sample{slid(10, 5600), slid(10, 15_600)}},
+		{name: "a millisecond earlier", rule: sliding, samples: [][]accuracy.Sample{slid(10, 5600), slid(1, 15_599)}, over: 1},
+		{name: "earlier, but for the skew", rule: sliding, skew: time.Millisecond, samples: [][]accuracy.Sample{slid(10, 5600), slid(1, 15_599)}},
+		{name: "the reset tells despite the skew", rule: fixed, skew: time.Minute, samples: [][]accuracy.Sample{at(accuracy.Admitted, 0, times(11, 100)...)}, over: 1},
 		{name: "only the worst run counts", rule: sliding, samples: [][]accuracy.Sample{slid(5, 0), slid(7, 5000), slid(4, 11_000)}, over: 2},
 		{name: "gossiped counters: each of three nodes admits all", rule: fixed, samples: [][]accuracy.Sample{at(accuracy.Admitted, 0, times(30, 3)...)}, over: 20},
 		{name: "no window named", rule: fixed, misnamed: 1, samples: [][]accuracy.Sample{{{Outcome: accuracy.Admitted, Sent: origin * 1e6, Received: origin * 1e6}}}},
@@ -126,21 +126,24 @@ func TestCheck_Unfair(t *testing.T) {
 	}
 }
 
-// exact is a limiter that admits just what a window of so many parts allows, in microseconds.
+// exact is a limiter that keeps a log of its admissions. It reads whole milliseconds.
 type exact struct {
-	limit, length, parts int64
-	used                 map[int64]int64
+	limit, length int64 // length is in milliseconds
+	fixed         bool  // an admission counts from the start of its window
+	passed        []int64
 }
 
 func (e *exact) take(now int64) (reset int64, admitted bool) {
-	n, left := now/1000*1000*e.parts/e.length, e.limit
-	for i := range e.parts {
-		left -= e.used[n-i]
+	ms := now / 1000
+	if e.fixed {
+		ms -= ms % e.length
 	}
-	if left > 0 {
-		e.used[n]++
+	e.passed = slices.DeleteFunc(e.passed, func(at int64) bool { return at <= ms-e.length })
+	admitted = int64(len(e.passed)) < e.limit
+	if admitted {
+		e.passed = append(e.passed, ms)
 	}
-	return ((n+e.parts)*e.length/e.parts + 1e6 - 1) / 1e6, left > 0
+	return (ms + e.length + 999) / 1000, admitted
 }
 
 // TestCheck_AgainstAnExactLimiter sends random requests with random delays both ways: what an exact limiter admits is never
@@ -152,7 +155,7 @@ func TestCheck_AgainstAnExactLimiter(t *testing.T) {
 		window := []int64{1, 2, 10}[random.IntN(3)]
 		rule := accuracy.Rule{Limit: 1 + random.Int64N(40), Window: window, Sliding: true}
 		delay := []int64{1, 1_000, 300_000}[random.IntN(3)]
-		model := &exact{limit: rule.Limit, length: window * 1e6, parts: 16, used: map[int64]int64{}}
+		model := &exact{limit: rule.Limit, length: window * 1000}
 		var samples []accuracy.Sample
 		var last accuracy.Sample // admitted just before a refusal: the limit is full there
 		full := false

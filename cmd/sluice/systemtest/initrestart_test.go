@@ -60,10 +60,10 @@ func (c *pacedClient) takeRest() (least, most int) {
 		}
 	}
 	for _, call := range c.passed {
-		if time.Since(call[0]) < outageWindow*15/16 {
+		if time.Since(call[0]) < outageWindow {
 			least++
 		}
-		if begun.Sub(call[1]) < outageWindow {
+		if begun.Sub(call[1]) < outageWindow*17/16 { // after a crash, units return at the end of their sixteenth
 			most++
 		}
 	}

@@ -128,7 +128,7 @@ func attack(t *testing.T, c *harness.Cluster, r harness.Request, pick func(i, no
 	}
 }
 
-// TestLimit_SlidesOut_Long spends a limit on one node. The other nodes admit nothing for 15 sixteenths of the window, and then all of it.
+// TestLimit_SlidesOut_Long spends a limit on one node. The other nodes admit nothing for a whole window, and then all of it.
 func TestLimit_SlidesOut_Long(t *testing.T) {
 	longtest.Skip(t)
 	c := harness.SharedCluster(t)
@@ -151,7 +151,7 @@ func TestLimit_SlidesOut_Long(t *testing.T) {
 		switch took := time.Since(begun); {
 		case count.problem != nil:
 			t.Fatal(count.problem)
-		case count.admitted() > limit && took < time.Minute*15/16, took > 100*time.Second:
+		case count.admitted() > limit && took < time.Minute-time.Millisecond, took > 100*time.Second:
 			t.Fatalf("answers by status after %v: %v", took, count.statuses)
 		}
 	}

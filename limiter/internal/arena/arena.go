@@ -76,6 +76,9 @@ type page struct {
 	data   [pageData]byte
 }
 
+// Size returns the bytes of the pages that are in use.
+func (a *Arena) Size() int { return max(len(a.Pages)-1-len(a.Holes), 0) * pageSize }
+
 // Alloc returns a block that holds at least length bytes. It returns 0 if the arena is full or length exceeds maxBlock.
 func (a *Arena) Alloc(length int) Block {
 	if length > maxBlock {

@@ -17,6 +17,8 @@ const (
 	MinCollectPause = 20
 	// MaxCollectPause is the longest time between two calls of [Collector.Collect] while debts exist, in milliseconds.
 	MaxCollectPause = 1000
+	// paymentsPerWindow is how often a debt of a short window is collected in that window.
+	paymentsPerWindow = 64
 	// paymentPoints is the work of taking units from the ledger once, with the packets and the write that follow. See agenda.go.
 	paymentPoints = 20
 	// chargePoints is what each charge that leaves a debt adds to its account's budget for payments. So the budget grows with the
@@ -91,7 +93,7 @@ func (d *debt) schedule(v *rule.Verdict, t rule.Instant) (due int64) {
 	ms, s := t.Millis, rule.SpanOf(d.Rule.Window)
 	// Pay soon after units become available. In a sliding window, a payment stays counted for a whole window, so a late payment
 	// would block the client for longer.
-	step := s.Length() / 64
+	step := s.Length() / paymentsPerWindow
 	switch d.Rule.Algorithm {
 	case rule.FixedWindow:
 		d.Idle = s.End(s.At(ms))

@@ -291,7 +291,9 @@ func (co *Collector) PeekOwing(t rule.Instant, c rule.Charge, all owing) rule.Ve
 		}
 		wait = s.End(s.At(t.Millis)+min(windows, maxDebtWait/s.Length())) - t.Millis
 	case rule.SlidingWindow:
-		wait = max(v.RetryAfter*1000, wait) + min(windows, maxDebtWait/int64(s))*int64(s)
+		// A payment can be late by the collector's pause, and then expires that much later.
+		each := int64(s) + min(int64(s)/paymentsPerWindow, MaxCollectPause)
+		wait = max(v.RetryAfter*1000, wait) + min(windows, maxDebtWait/each)*each
 	case rule.TokenBucket:
 		wait = max(accrual(&c.Rule, need-held), wait+accrual(&c.Rule, need-most))
 	}

@@ -8,6 +8,7 @@ import (
 
 	"sluice/limiter/internal/room"
 	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/stamps"
 )
 
 // Debit asks a node to pay units from its part of what a bucket lacks. Nodes exchange it, so never reuse a key's number.
@@ -54,6 +55,9 @@ type peerEstimate struct {
 
 // Counts holds what this node has paid in doubt, by bucket. All methods are safe for concurrent use.
 type Counts struct {
+	// Strict is the field of that name in the replicated state.
+	Strict atomic.Bool
+
 	shards [rule.ShardCount]shard
 	room   room.Account
 	files  files
@@ -67,6 +71,7 @@ type shard struct {
 
 type entry struct {
 	*record
+	stamps   *stamps.Log   // of a sliding window; they end with the process
 	estimate *peerEstimate // nil until a peer was asked
 }
 
@@ -83,7 +88,7 @@ func (c *Counts) Open(dir string, maxBuckets int, ms int64) error {
 		if _, twice := sh.entries[id]; twice || !r.sound() || r.get(wordEnd) <= ms {
 			return false
 		}
-		sh.entries[id] = entry{record: r}
+		sh.entries[id] = entry{record: r, stamps: new(stamps.Log)}
 		c.room.Add(r.tenant(), 1, 0)
 		return true
 	})
@@ -111,6 +116,8 @@ func (c *Counts) lock(id *rule.BucketID) *shard {
 	return sh
 }
 
+func (c *Counts) grid(rl *rule.Rule) rule.Grid { return rule.GridOf(rl).WithTail(c.Strict.Load()) }
+
 // Apply pays as much of d as this node's part allows. It pays nothing if it has no room to store the count.
 func (c *Counts) Apply(d Debit) Receipt {
 	if !d.valid() {
@@ -129,10 +136,11 @@ func (c *Counts) Apply(d Debit) Receipt {
 		e.refund(&d)
 		return Receipt{}
 	}
-	free := max(d.Part-e.spent(&d), 0)
+	g := c.grid(&d.Rule)
+	free := max(d.Part-e.spent(g, &d), 0)
 	paid := min(d.Units, free)
 	if paid > 0 {
-		e.spend(&d, paid)
+		e.spend(g, &d, paid)
 	}
 	return Receipt{Paid: paid, Free: free - paid}
 }
@@ -147,6 +155,7 @@ func (c *Counts) obtain(sh *shard, d *Debit) entry {
 	}
 	e.record = c.files.take(d.Millis)
 	if e.record != nil {
+		e.stamps = new(stamps.Log)
 		e.begin(d.Bucket, tenant, d.Millis+recheckMillis)
 		sh.entries[d.Bucket] = e
 		c.room.Add(tenant, 1, 0)
@@ -165,7 +174,7 @@ func (c *Counts) look(d Debit) (free int64, estimate peerEstimate) {
 	if e.estimate != nil {
 		estimate = *e.estimate
 	}
-	return max(d.Part-e.spent(&d), 0), estimate
+	return max(d.Part-e.spent(c.grid(&d.Rule), &d), 0), estimate
 }
 
 // remember stores the estimate for d's bucket, if there is room.

@@ -64,6 +64,44 @@ func TestCounts_AgreeWithAListOfPayments(t *testing.T) {
 	}
 }
 
+// A strict window frees each unit one window after it was paid. After kill -9, it frees none earlier.
+func TestCounts_StrictWindowIsAnExactLog(t *testing.T) {
+	const part = 20
+	dir, g, random := t.TempDir(), rule.GridOf(&sliding), rand.New(rand.NewPCG(1, 3))
+	var c *Counts
+	var paid []Debit
+	var openedAt int64
+	for step, ms := 0, start; step < 3000; step++ {
+		ms += random.Int64N(700)
+		if step%300 == 0 {
+			c, openedAt = open(t, dir, ms), ms
+			c.Strict.Store(true)
+		}
+		c.Sweep(ms)
+		if step%7 == 6 {
+			d := &paid[max(len(paid)-1-random.IntN(20), 0)]
+			d.Units = -d.Units
+			c.Apply(*d)
+			d.Units = 0
+		}
+		d := Debit{Rule: sliding, Millis: ms, Units: 1 + random.Int64N(4), Part: part}
+		free := d.Part
+		for _, p := range paid {
+			last := p.Millis
+			if last < openedAt {
+				last = g.End(g.At(last)) // its stamp has ended with its process
+			}
+			free -= p.Units * int64(rule.Bit(last > ms-g.Length()))
+		}
+		got := c.Apply(d)
+		d.Units = min(d.Units, max(free, 0))
+		if want := (Receipt{d.Units, max(free, 0) - d.Units}); got != want {
+			t.Fatalf("step %d: got %+v, want %+v", step, got, want)
+		}
+		paid = append(paid, d)
+	}
+}
+
 func TestCounts_AFloodSparesOtherTenants(t *testing.T) {
 	c := open(t, t.TempDir(), start)
 	pay := func(tenant rule.Tenant, i int, ms int64) int64 {

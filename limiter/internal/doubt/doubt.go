@@ -143,7 +143,7 @@ func (s *Spender) Peek(t rule.Instant, c rule.Charge) rule.Verdict {
 		rule.TicketOf(&c).ID = s.Ledger.View.Load().Name(c.Bucket, c.Rule.Window, t.Millis)
 		free, fits := s.fits(t, &c, &v, sc)
 		if fits {
-			admit(&v, &c, t, max(free, c.Cost))
+			s.admit(&v, &c, t, max(free, c.Cost))
 		}
 	}
 	return v
@@ -175,13 +175,13 @@ func (s *Spender) fits(t rule.Instant, c *rule.Charge, v *rule.Verdict, sc *scra
 }
 
 // admit overwrites the ledger's verdict for a charge that the missing shares can pay.
-func admit(v *rule.Verdict, c *rule.Charge, t rule.Instant, remaining int64) {
+func (s *Spender) admit(v *rule.Verdict, c *rule.Charge, t rule.Instant, remaining int64) {
 	*v = rule.Verdict{Outcome: rule.Admitted, Limit: c.Rule.Limit, Remaining: remaining, Waited: v.Waited}
-	if g := rule.GridOf(&c.Rule); c.Rule.Algorithm == rule.TokenBucket {
+	if g := s.Counts.grid(&c.Rule); c.Rule.Algorithm == rule.TokenBucket {
 		lacking := max(c.Rule.Burst-remaining, 0)
 		rule.SetReset(v, t.Millis+rule.MulFloor(rule.FillMillis(&c.Rule), lacking, c.Rule.Burst))
 	} else {
-		rule.SetReset(v, g.End(g.Last(g.At(t.Millis))))
+		rule.SetReset(v, g.FreeAt(t.Millis, g.At(t.Millis)))
 	}
 }
 
@@ -256,7 +256,7 @@ func (s *Spender) payAll(
 		}
 		free, fits := s.fits(t, c, v, sc)
 		if fits {
-			admit(v, c, t, free) // so that a refusal names only the exhausted limits
+			s.admit(v, c, t, free) // so that a refusal names only the exhausted limits
 		} else {
 			paid = false
 		}
@@ -293,7 +293,7 @@ func (s *Spender) pay(t rule.Instant, c *rule.Charge, v *rule.Verdict, sc *scrat
 	if paid.Units == 0 {
 		refuse(v, t, estimate.failed || own.Free > 0)
 	} else {
-		admit(v, c, t, own.Free+estimate.free)
+		s.admit(v, c, t, own.Free+estimate.free)
 	}
 	return false
 }

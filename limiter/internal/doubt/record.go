@@ -2,22 +2,29 @@ package doubt
 
 import (
 	"encoding/binary"
+	"math"
 	"slices"
 	"sync/atomic"
 
 	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/stamps"
 )
 
 // The words of a record. They are on disk.
 const (
 	wordEnd    = 0 // when the count stops mattering, in Unix milliseconds; 0 if the record is free
 	wordBucket = 1 // two words
+	// wordTenant has the tenant in its lower half. Its upper half has the units of a strict window's tail, which the ring has no word
+	// for. Versions below level 16 ignore that half.
 	wordTenant = 3
 	// wordAt is the number of a window's newest subwindow. For a token bucket, it is the Unix nanosecond up to which it has refilled.
 	wordAt = 4
 	// wordSpent is the first of a ring with one word for each subwindow. A token bucket uses one word.
 	wordSpent   = 5
 	recordWords = wordSpent + rule.SlidingSubwindows
+
+	// manyInTail stands for all counts of a tail that are too high for half a word.
+	manyInTail = math.MaxUint32
 
 	// maxMillis is the latest time whose nanoseconds fit into a word, with room for sums.
 	maxMillis = rule.Forever / 1e6
@@ -35,6 +42,17 @@ func (r *record) get(word int64) int64 { return int64(r[word]) }
 func (r *record) set(word, value int64) { atomic.StoreUint64(&r[word], uint64(value)) }
 
 func (r *record) tenant() rule.Tenant { return rule.Tenant(r[wordTenant]) }
+
+func (r *record) tail() int64 {
+	if units := int64(r[wordTenant] >> 32); units < manyInTail {
+		return units
+	}
+	return rule.MaxLimit
+}
+
+func (r *record) setTail(units int64) {
+	r.set(wordTenant, min(units, manyInTail)<<32|int64(r.tenant()))
+}
 
 func (r *record) bucket() (id rule.BucketID) {
 	binary.LittleEndian.PutUint64(id[:], r[wordBucket])
@@ -61,25 +79,40 @@ func cell(g rule.Grid, n int64) int64 { return wordSpent + n&(g.Subwindows-1) }
 
 // spent moves the count on to the time of d, and returns the units that still count. An earlier time moves nothing back, because
 // the nodes' clocks differ a little.
-func (r *record) spent(d *Debit) (units int64) {
+func (e entry) spent(g rule.Grid, d *Debit) (units int64) {
 	if d.Rule.Algorithm == rule.TokenBucket {
-		return r.refill(d)
+		return e.refill(d)
 	}
-	g := rule.GridOf(&d.Rule)
-	n, at := g.At(d.Millis), r.get(wordAt)
+	n, at := g.At(d.Millis), e.get(wordAt)
 	if at > g.At(d.Millis+jumpMillis) {
-		at = n - g.Subwindows // the count is that of a wrong clock, so the loop below clears the whole ring
+		at = n - g.Reach() // the count is that of a wrong clock, so all of it is cleared below
+		*e.stamps = e.stamps.Emptied()
 	}
 	if n > at {
-		for i := max(at+1, g.First(n)); i <= n; i++ {
-			r.set(cell(g, i), 0)
-		}
-		r.set(wordAt, n)
+		e.moveOn(g, at, n)
+	}
+	if g.Tail > 0 {
+		expired := e.stamps.Sum(g.Begin(g.First(max(n, at))), d.Millis-g.Length())
+		units = max(e.tail()-expired, 0)
 	}
 	for i := range g.Subwindows {
-		units += r.get(wordSpent + i)
+		units += e.get(wordSpent + i)
 	}
 	return units
+}
+
+// moveOn moves the count from subwindow "at" on to the later subwindow n.
+func (e entry) moveOn(g rule.Grid, at, n int64) {
+	if g.Tail > 0 {
+		e.setTail(e.get(cell(g, n)) * int64(rule.Bit(g.First(n) <= at))) // the tail had the word that n takes
+	}
+	// The word of n is cleared last. If a crash came between that and wordAt, the next process would take 0 for the tail.
+	for i := max(at+1, n-g.Subwindows+1); i < n; i++ {
+		e.set(cell(g, i), 0)
+	}
+	e.set(wordAt, n)
+	e.set(cell(g, n), 0)
+	e.stamps.RemoveAll(0, g.Begin(g.First(n))-1)
 }
 
 // refill is spent for a token bucket.
@@ -104,23 +137,26 @@ func (r *record) refill(d *Debit) int64 {
 }
 
 // spend adds units to the count. Call spent first.
-func (r *record) spend(d *Debit, units int64) {
-	g, at := rule.GridOf(&d.Rule), r.get(wordAt)
+func (e entry) spend(g rule.Grid, d *Debit, units int64) {
+	at := e.get(wordAt)
 	word := cell(g, at)
-	units += r.get(word)
+	if d.Rule.Algorithm == rule.SlidingWindow {
+		e.stamps.Add(g, at, stamps.Stamp{Millis: g.Clamp(d.Millis, at), Units: units}, stamps.Grain(d.Part))
+	}
+	units += e.get(word)
 	if d.Rule.Algorithm == rule.TokenBucket {
 		// A count that ended before it has been refilled would renew the part early.
 		refillMillis := min(rule.MulFloor(units, d.RefillNanos, 1e6), maxMillis) + 1
-		r.set(wordEnd, d.Millis+max(d.LastsMillis, refillMillis))
+		e.set(wordEnd, d.Millis+max(d.LastsMillis, refillMillis))
 	} else {
-		r.set(wordEnd, g.End(g.Last(at)))
+		e.set(wordEnd, g.End(g.Last(at)))
 	}
-	r.set(word, units)
+	e.set(word, units)
 }
 
-// refund takes the units of d out of the count, unless they have expired.
-func (r *record) refund(d *Debit) {
-	g, at := rule.GridOf(&d.Rule), r.get(wordAt)
+// refund takes the units of d out of the count, unless they have left the ring.
+func (e entry) refund(d *Debit) {
+	g, at := rule.GridOf(&d.Rule), e.get(wordAt)
 	n, units := g.At(d.Millis), -d.Units
 	if d.Rule.Algorithm == rule.TokenBucket {
 		// The refill since the debit may have replaced the units already.
@@ -128,5 +164,6 @@ func (r *record) refund(d *Debit) {
 	} else if n > at || n < g.First(at) {
 		return // the word of n counts another subwindow, whose units are not refunded
 	}
-	r.set(cell(g, n), max(r.get(cell(g, n))-max(units, 0), 0))
+	e.stamps.Remove(d.Millis, g.End(n)-1, units)
+	e.set(cell(g, n), max(e.get(cell(g, n))-max(units, 0), 0))
 }

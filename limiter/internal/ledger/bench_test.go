@@ -35,7 +35,7 @@ func benchCluster(b *testing.B, keys uint64, rl rule.Rule) {
 		defer records.Unmap()
 		l := ledger.New(table.Config{Self: name, Inc: 1, SkewMillis: 1000, MaxBuckets: maxBuckets, Records: records})
 		sim.Allow(l, c.now)
-		l.SetState(rule.State{HorizonMillis: 1 << 50, Rosters: []rule.Roster{{Index: 1, Nodes: names}}})
+		l.SetState(rule.State{HorizonMillis: 1 << 50, Strict: true, Rosters: []rule.Roster{{Index: 1, Nodes: names}}})
 		c.ledgers = append(c.ledgers, l)
 	}
 	rng := rand.New(rand.NewPCG(1, 1))

@@ -1,6 +1,8 @@
 package ledger
 
 import (
+	"slices"
+
 	"sluice/limiter/internal/roster"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/table"
@@ -28,6 +30,7 @@ func (l *Ledger) Explain(t rule.Instant, id rule.BucketID, rl rule.Rule) (e rule
 	sh.Mu.Lock()
 	defer sh.Mu.Unlock()
 	defer l.Trim(sh, t.Mono)
+	l.Advance(sh, t.Millis)
 	if rl.Window == 0 {
 		rl, ok = ruleInMemory(sh, v, &id)
 		if !ok {
@@ -53,6 +56,7 @@ func (l *Ledger) Explain(t rule.Instant, id rule.BucketID, rl rule.Rule) (e rule
 	e.Shared = b != nil && b.Overflow
 	if b == nil {
 		b = NewBucket(current, rl)
+		b.Strict = v.State.Strict
 	}
 	l.explainBucket(sh, v, b, t, &e)
 	return e, true
@@ -112,7 +116,8 @@ func Sum(explanations []rule.Explanation, cost int64) (total Total) {
 		return total
 	}
 	first := &explanations[0]
-	g, now := rule.GridOf(&first.Rule), first.AtMillis
+	strict := slices.ContainsFunc(explanations, func(e rule.Explanation) bool { return len(e.Free) == rule.MaxReach })
+	g, now := rule.GridOf(&first.Rule).WithTail(strict), first.AtMillis
 	start := forecastStart(g, explanations)
 	var forecast window.Forecast
 	var available int64
@@ -159,6 +164,10 @@ func Sum(explanations []rule.Explanation, cost int64) (total Total) {
 			for i := range explanations {
 				total.NextMillis = max(total.NextMillis, explanations[i].NextMillis)
 			}
+		} else if strict && total.Remaining >= cost && total.NextMillis <= g.End(g.At(now)) {
+			total.NextMillis = now // the forecasts lack the releases that an ask would bring
+		} else if strict && total.Remaining == 0 && cost == 1 {
+			total.NextMillis = firstExpiry(g, explanations, total.NextMillis)
 		}
 	case available >= cost*rule.Unit:
 		total.NextMillis = now
@@ -174,6 +183,18 @@ func Sum(explanations []rule.Explanation, cost int64) (total Total) {
 		}
 	}
 	return total
+}
+
+// firstExpiry returns when the first unit expires in the subwindow that ends at the time end. A forecast names only such ends, but the
+// node that has admitted the unit knows its time.
+func firstExpiry(g rule.Grid, explanations []rule.Explanation, end int64) int64 {
+	first := end
+	for i := range explanations {
+		if e := &explanations[i]; e.NextMillis > e.AtMillis && e.NextMillis >= g.Begin(g.At(end-1)) {
+			first = min(first, e.NextMillis)
+		}
+	}
+	return first
 }
 
 // deductDebt subtracts from total the greatest debt that any of the explanations reports.

@@ -33,6 +33,7 @@ type Ledger struct {
 	ServeInDoubt bool
 
 	known     atomic.Pointer[knownLosses]
+	strict    sync.Once
 	nextShard atomic.Uint32 // selects the shard at which a gossip round starts
 	Relay     relay
 	extra     extraRounds
@@ -319,6 +320,9 @@ func (l *Ledger) Close() {
 func (l *Ledger) SetState(s rule.State) {
 	if s.Quotas {
 		l.TenantsKnown.Store(true)
+	}
+	if s.Strict {
+		l.strict.Do(l.MakeStrict) // before the view, whose horizon may allow subwindows that must be strict
 	}
 	v := roster.NewView(s, l.Peers, l.Self, l.Handoff)
 	l.Windows.ResumeGrants() // NewView has added the peers

@@ -86,7 +86,8 @@ func (l *Ledger) Missing(t rule.Instant, c *rule.Charge) Missing {
 	sh.Mu.Lock()
 	defer sh.Mu.Unlock()
 	defer l.Trim(sh, t.Mono)
-	id, g := &rule.TicketOf(c).ID, rule.GridOf(&c.Rule)
+	l.Advance(sh, t.Millis)
+	id, g := &rule.TicketOf(c).ID, v.State.Grid(&c.Rule)
 	n := g.At(t.Millis)
 	left := c.Rule.Limit
 	b := sh.Get(id)

@@ -120,10 +120,18 @@ func (l *Ledger) CancelWait(w *table.Waiter, charges []rule.Charge) {
 // subwindow.) If w.Millis is too long ago, Arrival returns t unchanged.
 //
 // The request must count in the subwindow of its arrival, because its loans belong to that subwindow. A later subwindow would
-// also be unfair. Suppose that the limit is 1 a minute, and a request arrives in subwindow 0 but counts in subwindow 1. It would
-// still count a minute later, in subwindow 16, and block the client's next request.
+// also be unfair. Suppose that the limit is 1 in each minute of the clock, and a request arrives in one minute but counts in the
+// next. It would block the client's request of that minute.
+//
+// The shards still learn the current time, because it says which units have expired. The caller must hold no shard's lock.
 func (l *Ledger) Arrival(w *table.Waiter, charges []rule.Charge, t rule.Instant) rule.Instant {
 	w.NowMillis = t.Millis
+	for i := range charges {
+		sh := &l.Shards[rule.ShardOf(&charges[i].Bucket)]
+		sh.Mu.Lock()
+		l.Advance(sh, t.Millis)
+		sh.Mu.Unlock()
+	}
 	// Set the clock back by no more than the allowed clock skew, because peers do not lend in a subwindow that ended earlier.
 	maxAge := min(l.SkewMillis, 2*roster.LongWait/1e6)
 	if slices.ContainsFunc(charges, func(c rule.Charge) bool { return c.Rule.Algorithm == rule.TokenBucket }) {

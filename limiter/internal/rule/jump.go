@@ -73,7 +73,7 @@ func (s *State) LastDropped(node string, g Grid, first, n int64) int64 {
 // droppedUntil is like lostUntil, for a share that a jump of a clock has cost at the time ms. Token buckets follow the monotonic
 // clock, so no jump affects them.
 func (s *State) droppedUntil(node string, rl *Rule, first, ms int64) int64 {
-	g := GridOf(rl)
+	g := s.Grid(rl)
 	if last := s.LastDropped(node, g, first, g.At(ms)); last >= first && rl.Algorithm != TokenBucket {
 		return g.End(g.Last(last))
 	}

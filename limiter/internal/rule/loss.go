@@ -222,7 +222,7 @@ func (s *State) Shortfalls(rl Rule, ms int64, silent func(node string) bool) (li
 // lostUntil returns when the share of a node of r is usable again, in Unix milliseconds. It returns 0 if the share is not lost in the
 // subwindow first or a later one.
 func (s *State) lostUntil(r *Roster, node string, rl *Rule, first int64) int64 {
-	g := GridOf(rl)
+	g := s.Grid(rl)
 	if rl.Algorithm != TokenBucket {
 		if last := s.LastLost(node, g, 0); last >= first {
 			return g.End(g.Last(last))
@@ -241,7 +241,7 @@ func (s *State) lostUntil(r *Roster, node string, rl *Rule, first int64) int64 {
 // EmptySince returns when the node's share of the rule's token buckets was last assumed to be empty, in Unix milliseconds, or 0.
 // The time can be in the future. Unlike Loss.EmptyMillis, it includes the losses that affect only windows of up to a minute.
 func (s *State) EmptySince(node string, rl *Rule) int64 {
-	l, g := s.LossOf(node), GridOf(rl)
+	l, g := s.LossOf(node), s.Grid(rl)
 	if l == nil {
 		return 0
 	}
@@ -268,7 +268,7 @@ func (s *State) eachGoverning(rl *Rule, ms int64, visit func(r *Roster, first, u
 	if !ValidRule(rl) {
 		return
 	}
-	g := GridOf(rl)
+	g := s.Grid(rl)
 	// firstUnder returns the first subwindow that begins at or after the start of r.
 	firstUnder := func(r *Roster) int64 {
 		n := g.At(r.FromMillis)

@@ -85,6 +85,8 @@ type Ticket struct {
 	// is the subwindow's number plus 1. For a token bucket, it is the bucket's serial number (table.Tokens.Birth). The value 0
 	// means that nothing is charged. Refund sets it to 0, so a second Refund of the same Charge does nothing.
 	Charged int64
+	// Millis is when a sliding window has admitted the charge, so that a refund finds its stamp.
+	Millis int64
 	// RefundUntil keeps a refund from returning tokens that the refill has already replaced. Suppose that a charge takes 5 tokens
 	// from a full bucket, and 3 are refilled. A refund then returns only 2, because without the charge the bucket would have had
 	// no space for those 3.

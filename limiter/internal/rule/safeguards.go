@@ -157,3 +157,43 @@ const (
 // Keeps reports whether the safeguard x is in force, if s is the set of those that are switched off.
 // If x has several bits, all of them must be in force.
 func (s Safeguards) Keeps(x Safeguards) bool { return s&x == 0 }
+
+// StrictSafeguards is like [Safeguards], for strict sliding windows. Tests set its bits in table.Table.DisabledStrict.
+type StrictSafeguards uint16
+
+// Without one of the safeguards before SendReleases, a span of one window can exceed the limit. Without one of the others, a client
+// that stays within its limit is refused.
+const (
+	// RefundUnstamps: a refund takes its units out of their stamp, so they are not freed a second time when they expire.
+	RefundUnstamps StrictSafeguards = 1 << iota
+	// SpenderStamps: only the node that admits a unit stamps it. A donor does not know when its loan is spent.
+	SpenderStamps
+	// StampDecisions: a stamp has the time of the decision, not of the request's arrival.
+	StampDecisions
+	// RelievePresentOnly: only the window that ends now gets relief. The tails of later windows have not begun to expire.
+	RelievePresentOnly
+	// RosterOfTail: the roster of its tail divides a window.
+	RosterOfTail
+	// InheritTail: an heir counts what the departed node has spent in the tail.
+	InheritTail
+	// LostTail: a node that has lost the counters of the tail has no share in the window.
+	LostTail
+	// NoRefundAfterRelease: a subwindow that has given a release takes no refund.
+	NoRefundAfterRelease
+	// ReleaseOnce: a restarted node does not get the stamps of units that were released.
+	ReleaseOnce
+	// SendReleases: a borrower tells its lenders when the borrowed units have expired.
+	SendReleases
+	// SendHints: an update says when the sender's oldest and newest units expire.
+	SendHints
+	// AskAgainSoon: after a denial, a node pauses only briefly, because a release may reach the peer in a moment.
+	AskAgainSoon
+	// FineStamps: a limit of up to 1,024 has a stamp for each admission.
+	FineStamps
+
+	// StrictSafeguardsEnd is the first unused bit.
+	StrictSafeguardsEnd
+)
+
+// Keeps reports whether the safeguard x is in force, if s is the set of those that are switched off.
+func (s StrictSafeguards) Keeps(x StrictSafeguards) bool { return s&x == 0 }

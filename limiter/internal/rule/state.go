@@ -91,7 +91,13 @@ type State struct {
 	RecordGrants bool
 	// ReportJumps is true from level 9 on. The log then takes Loss.Jumps.
 	ReportJumps bool
+	// Strict is true from level 16 on. A sliding window then keeps its limit in every span of one window, not only in 16
+	// consecutive subwindows. That needs packets which earlier versions cannot read.
+	Strict bool
 }
+
+// Grid returns the grid on which the cluster counts the rule's windows.
+func (s *State) Grid(rl *Rule) Grid { return GridOf(rl).WithTail(s.Strict) }
 
 // Transport carries packets to other nodes. Delivery is best effort: packets may be lost, repeated or reordered.
 type Transport interface {
@@ -116,7 +122,7 @@ func (s State) Idle(rule Rule, ms int64) (percent int, untilMillis int64) {
 	if len(s.Rosters) == 0 || !ValidRule(&rule) || rule.Algorithm == TokenBucket {
 		return 0, 0
 	}
-	g, present := GridOf(&rule), s.Rosters[len(s.Rosters)-1].Nodes
+	g, present := s.Grid(&rule), s.Rosters[len(s.Rosters)-1].Nodes
 	now := g.At(ms)
 	for i, r := range s.Rosters[:len(s.Rosters)-1] {
 		last := g.At(s.Rosters[i+1].FromMillis - 1) // the last subwindow that begins before the next roster replaces r

@@ -36,6 +36,7 @@ func (s *Sim) finish(n *SimNode, r *simRequest, outcome rule.Outcome) {
 				continue
 			}
 			s.check(k)
+			s.checkSpan(r, i)
 			if k.generation != 0 {
 				k.generation = 0
 				s.check(k)
@@ -58,6 +59,7 @@ func (s *Sim) finish(n *SimNode, r *simRequest, outcome rule.Outcome) {
 func (s *Sim) checkVerdict(n *SimNode, r *simRequest, i int, overall rule.Outcome) {
 	c, v := &r.Charges[i], &r.Verdicts[i]
 	most, maxRetryAfter := c.Rule.Limit, c.Rule.Seconds((s.Clock(n)-r.stale)/1000)
+	maxRetryAfter += s.Grid(c.Rule).Tail * rule.CeilDiv(c.Rule.Window, rule.SlidingSubwindows) // for units without a stamp
 	if c.Rule.Algorithm == rule.TokenBucket {
 		most, maxRetryAfter = c.Rule.Burst, c.Rule.Window*(c.Rule.Burst/max(c.Rule.Limit, 1)+2)
 	}
@@ -78,14 +80,15 @@ func (s *Sim) checkVerdict(n *SimNode, r *simRequest, i int, overall rule.Outcom
 	if !s.opt.Calm || v.Outcome != rule.Admitted || c.Rule.Algorithm == rule.TokenBucket {
 		return
 	}
-	// Check invariant I4: within one subwindow, Remaining must not rise. The exception is a sliding window, because a peer whose
-	// clock is ahead may already have dropped the oldest subwindows from its reports.
+	// Check invariant I4: within one subwindow, Remaining must not rise. The exception is a sliding window, whose tail expires.
+	// A peer whose clock is ahead may also have dropped the oldest subwindows from its reports.
 	b := r.on[i]
 	now := simSaid{r.windows[i].N, v.Remaining, s.Clock(n) - r.stale, c.Rule.Limit}
 	if old, ok := n.said[b]; ok && old.n == now.n && old.limit == now.limit && now.ms >= old.ms {
 		most := old.remaining
 		if c.Rule.Algorithm == rule.SlidingWindow {
-			for k := now.n + 2; k <= rule.GridOf(&c.Rule).At(now.ms+2*s.opt.Skew); k++ {
+			g := s.Grid(c.Rule)
+			for k := now.n + 2 - g.Tail; k <= g.At(s.Clock(n)+2*s.opt.Skew)+g.Tail; k++ {
 				most += s.At(SimKey{r.windows[i].SimName, k - wire.SentSubwindows}).Used
 			}
 		}

@@ -26,7 +26,7 @@ const (
 // exactCounter is one central counter for a limit.
 type exactCounter struct {
 	rl   rule.Rule
-	used map[int64]int64 // the units in each subwindow of a window
+	used map[int64]int64 // the units in each fixed window, or in each millisecond of a sliding one
 	// full is when a token bucket is full again, in Unix milliseconds times the limit. So a token is worth the window's milliseconds.
 	full int64
 }
@@ -39,8 +39,12 @@ func (e *exactCounter) left(ms int64) int64 {
 		return e.rl.Burst*rule.Unit - rule.CeilDiv(max(e.full-ms*e.rl.Limit, 0), e.rl.Window)
 	}
 	g, left := rule.GridOf(&e.rl), e.rl.Limit
+	first := g.At(ms)
+	if e.rl.Algorithm == rule.SlidingWindow {
+		first = ms - g.Length() + 1
+	}
 	for n, units := range e.used {
-		if n >= g.First(g.At(ms)) {
+		if n >= first {
 			left -= units
 		}
 	}
@@ -49,6 +53,9 @@ func (e *exactCounter) left(ms int64) int64 {
 
 // charge counts an admission at the time ms, in subwindow n.
 func (e *exactCounter) charge(ms, n, cost int64) {
+	if e.rl.Algorithm == rule.SlidingWindow {
+		n = ms
+	}
 	e.used[n] += cost
 	e.full = max(e.full, ms*e.rl.Limit) + cost*e.rl.Window*1000
 }

@@ -18,7 +18,9 @@ const noHeuristics = rule.HeuristicsEnd - 1
 var (
 	// Parallel requests for the last units of a window can miss an unused loan.
 	windowTolerances = [differences]int{wrongRefusal: 1, graveRefusal: 1}
-	tokenTolerances  = [differences]int{wrongRefusal: 20, highRemaining: 50, lowRemaining: 100, misledRound: 150, refusedRetry: 100}
+	// A node knows only roughly when the units expire that its peers have admitted.
+	slidingTolerances = [differences]int{wrongRefusal: 1, graveRefusal: 1, highRemaining: 2, lowRemaining: 20}
+	tokenTolerances   = [differences]int{wrongRefusal: 20, highRemaining: 50, lowRemaining: 100, misledRound: 150, refusedRetry: 100}
 )
 
 // compare runs the clients of so many seeds, and returns the sum of their scores. It calls each after every client.
@@ -49,10 +51,7 @@ func TestExact_LikeOneCounter(t *testing.T) {
 					t.Logf("client %d (%v): %v refused %q", seed, c, c.score[wrongRefusal], c.refuse)
 				}
 			})
-			tolerances := windowTolerances
-			if alg == rule.TokenBucket {
-				tolerances = tokenTolerances
-			}
+			tolerances := map[string][differences]int{"fixed": windowTolerances, "sliding": slidingTolerances, "tokens": tokenTolerances}[name]
 			for d, got := range sum {
 				t.Logf("%s: %v", differenceNames[d], got)
 				if most := (tolerances[d]*got.of + 5000) / 10_000; got.bad > most {

@@ -9,6 +9,10 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
+// strictMargin is the margin that a client needs in each strict sliding window, in milliseconds. A request that waits for a loan
+// passes a little after its arrival, and so it expires later too.
+const strictMargin = 25
+
 // keeper describes a client that stays exactly within its limit. With a limit of 10 a minute, it sends 10 units every minute, and
 // never more than 10 in any 60 seconds.
 type keeper struct {
@@ -22,6 +26,9 @@ type keeper struct {
 // keepLimit runs the client c against bucket b, and checks that none of its requests is refused (I6).
 func (s *Sim) keepLimit(b int, c keeper) {
 	rl, stay := s.Buckets[b].Rule, staying(s)
+	if s.Grid(rl).Tail > 0 {
+		c.slack = max(c.slack, strictMargin)
+	}
 	begin, before, sent := s.Now, s.Refused+s.Undecided, 0
 	for i := int64(0); i < c.bursts*c.windows && s.Failure == ""; i++ {
 		units := (i+1)*rl.Limit/c.bursts - i*rl.Limit/c.bursts
@@ -73,8 +80,10 @@ func (s *Sim) Heartbeats() {
 }
 
 // RestingSim returns a cluster without faults that has one bucket with the rule rl.
-func RestingSim(seed uint64, nodes int, rl rule.Rule) *Sim {
-	s := New(seed, SimOptions{Nodes: nodes, Slots: 64, Delay: 1, Full: int(seed % 2),
+func RestingSim(seed uint64, nodes int, rl rule.Rule) *Sim { return restingSim(seed, nodes, rl, false) }
+
+func restingSim(seed uint64, nodes int, rl rule.Rule, level15 bool) *Sim {
+	s := New(seed, SimOptions{Level15: level15, Nodes: nodes, Slots: 64, Delay: 1, Full: int(seed % 2),
 		Buckets: []SimBucket{{rule.NewBucketID(&[16]byte{}, "p", rl, fmt.Append(nil, seed)), rl}}})
 	s.HorizonAt(s.Now + 1000*rl.Window*1000)
 	s.Advance(100)

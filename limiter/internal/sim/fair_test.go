@@ -51,6 +51,9 @@ func TestLedger_NeverUnfairInRaces(t *testing.T) {
 		if failure := raceSchedule(client, rule.TokenBucket, rule.ClaimSpill) + raceSchedule(client, rule.TokenBucket, 0); failure != "" {
 			t.Errorf("%s; client %d", failure, client)
 		}
+		if failure := slideAt(false, client, 10, 0); failure != "" {
+			t.Errorf("strict: %s; client %d", failure, client)
+		}
 	}
 	for _, alg := range []rule.Algorithm{rule.FixedWindow, rule.SlidingWindow, rule.TokenBucket} {
 		for seed := range uint64(*SimSchedules / (100 + 400*Btoi(RaceEnabled))) {
@@ -139,14 +142,18 @@ func TestLedger_FairAfterAnAbsence(t *testing.T) {
 	}
 }
 
-// slideSchedule keeps a sliding window full whose subwindows are shorter than the time that a request waits.
-func slideSchedule(seed uint64, off rule.Safeguards) string {
-	s := RestingSim(seed, 5, rule.Rule{Limit: []int64{35, 100}[seed%2], Window: 1, Algorithm: rule.SlidingWindow})
+// slideSchedule keeps a sliding window full whose subwindows are shorter than the time that a request waits. The
+// window is not strict, so a request's wait is no part of the client's margin.
+func slideSchedule(seed uint64, off rule.Safeguards) string { return slideAt(true, seed, 5, off) }
+
+// slideAt is slideSchedule at either level. The client's margin is so many times the longest delay of a packet.
+func slideAt(level15 bool, seed uint64, delays int64, off rule.Safeguards) string {
+	s := restingSim(seed, 5, rule.Rule{Limit: []int64{35, 100}[seed%2], Window: 1, Algorithm: rule.SlidingWindow}, level15)
 	s.delay = 30
 	for _, n := range s.Nodes {
 		SwitchOff(off)(n.Led)
 	}
-	s.keepLimit(0, keeper{bursts: 7, windows: 10, slack: 5 * s.delay, pick: LoadPatterns["two nodes"]})
+	s.keepLimit(0, keeper{bursts: 7, windows: 10, slack: delays * s.delay, pick: LoadPatterns["two nodes"]})
 	return s.Failure
 }
 

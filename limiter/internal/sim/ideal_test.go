@@ -16,11 +16,11 @@ import (
 const settleMillis = 120
 
 // idealLeft returns the units that the ideal limiter has left of bucket 0 in subwindow n. The result is negative if more than a
-// lowered limit is used.
+// lowered limit is used. A tail counts in full, because that is all that a node can be sure of for its peers' units.
 func (s *Sim) idealLeft(n int64) int64 {
 	rl := s.Buckets[0].Rule
 	left := rl.Limit
-	for i := rule.GridOf(&rl).First(n); i <= n; i++ {
+	for i := s.Grid(rl).First(n); i <= n; i++ {
 		if t := s.tally[SimKey{N: i}]; t != nil {
 			left -= t.Used
 		}
@@ -30,11 +30,24 @@ func (s *Sim) idealLeft(n int64) int64 {
 
 // idealRetry returns when the ideal limiter admits a cost that it refuses in subwindow n, in Unix milliseconds.
 func (s *Sim) idealRetry(n, cost int64) int64 {
-	g := rule.GridOf(&s.Buckets[0].Rule)
+	g := s.Grid(s.Buckets[0].Rule)
 	for last := g.Last(n); n < last && s.idealLeft(n+1) < cost; {
 		n++
 	}
 	return g.End(n)
+}
+
+// exactLeft is like idealLeft at the time ms, but leaves out the units of a tail that have expired.
+func (s *Sim) exactLeft(n, ms int64) int64 {
+	g := s.Grid(s.Buckets[0].Rule)
+	if g.Tail == 0 {
+		return s.idealLeft(n)
+	}
+	left := s.Buckets[0].Rule.Limit
+	for _, p := range s.passes[0] {
+		left -= p.units * int64(Btoi(p.at > ms-g.Length()))
+	}
+	return left
 }
 
 // await sends a request for bucket 0 to node n, and waits for its verdict.
@@ -69,33 +82,41 @@ func (c *idealClient) send(n *SimNode, cost int64) rule.Verdict {
 	left, retry := c.idealLeft(sub), c.idealRetry(sub, cost)
 	informed := at >= c.changedAt+settleMillis
 	settled := informed && at >= c.spentAt+settleMillis
+	due := left // what must not be refused
+	if rl.Limit <= 1024 && !c.lowered {
+		due = max(due, c.exactLeft(sub, at-wrongMillis))
+	}
 	r := c.await(n, cost)
 	v := r.Verdicts[0]
+	most := c.exactLeft(sub, c.Now)
 	wrong := func(what string) {
 		c.fail("ideal: %s: %s answers a cost of %d at %d with %+v; %d of %+v are left, retry at %d", what, n.ID, cost, at, v, left, rl, retry)
 	}
 	if v.Outcome == rule.Admitted {
 		c.spentAt = c.Now
 		left = c.idealLeft(r.windows[0].N) + cost // A waiting request may have moved to the next subwindow.
+		most = c.exactLeft(r.windows[0].N, c.Now) + cost
 	}
+	g := c.Grid(rl)
+	retryAt := c.Now + v.RetryAfter*1000
 	switch {
 	case v.Outcome == rule.Undecided:
 		wrong("undecided")
-	case v.Outcome == rule.Admitted && cost > left && (settled || !c.lowered):
+	case v.Outcome == rule.Admitted && cost > most && (settled || !c.lowered):
 		wrong("admitted")
-	case v.Outcome == rule.Admitted && settled && v.Remaining != left-cost:
+	case v.Outcome == rule.Admitted && settled && (v.Remaining < left-cost || v.Remaining > most-cost):
 		wrong("remaining")
 	case v.Outcome == rule.Admitted || !informed:
-	case cost <= left:
+	case cost <= due:
 		wrong("refused")
-	case settled && v.Remaining != max(left, 0):
+	case settled && (v.Remaining < left || v.Remaining > max(most, 0)):
 		wrong("remaining")
 	case cost > rl.Limit: // No wait helps.
-	case settled && v.Reason != rule.ReasonUsedUp:
+	case settled && cost > most && v.Reason != rule.ReasonUsedUp:
 		wrong("reason")
 	case v.RetryAfter > rule.CeilDiv(retry-at, 1000):
 		wrong("late retry")
-	case settled && c.Now+v.RetryAfter*1000 < retry:
+	case settled && cost > most && c.exactLeft(g.At(retryAt), retryAt+g.Tail) < cost:
 		wrong("early retry")
 	}
 	return v
@@ -108,7 +129,7 @@ func idealSchedule(seed uint64, off rule.Safeguards) string {
 		Limit: int64(g.pick(1, 2, 5, 10, 30, 100, 1000, 10_000)), Window: int64(g.pick(1, 10, 60, 60, 3600, 86_400)),
 		Algorithm: rule.Algorithm(g.pick(int(rule.FixedWindow), int(rule.SlidingWindow))),
 	}
-	c := idealClient{Sim: RestingSim(seed, g.pick(3, 9), rl)}
+	c := idealClient{Sim: restingSim(seed, g.pick(3, 9), rl, seed%4 == 1)}
 	for _, n := range c.Nodes {
 		SwitchOff(off)(n.Led)
 	}
@@ -215,7 +236,7 @@ func TestLedger_LoweredLimit(t *testing.T) {
 				e, _ := n.Led.Explain(c.Instant(n), c.Buckets[0].ID, c.Buckets[0].Rule)
 				all = append(all, e)
 			}
-			if sum := ledger.Sum(all, 1); sum.Remaining != 0 || sum.NextMillis != c.Now-c.Now%3_600_000+3_600_000 {
+			if sum := ledger.Sum(all, 1); sum.Remaining != 0 || sum.NextMillis/wrongMillis != (c.Now-c.Now%3_600_000+3_600_000)/wrongMillis {
 				t.Errorf("algorithm %d, %+v: explained as %+v at %d, want nothing until the hour ends", alg, tc, sum, c.Now)
 			}
 		}

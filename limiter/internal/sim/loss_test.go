@@ -30,7 +30,8 @@ func lossStep(s *Sim, st Step) {
 	}
 }
 
-// exactLeft returns the units that the i-th charge of r finds left of a window, if no refund counts.
+// exactLeft returns the units that the i-th charge of r finds left of a window, if no refund counts, and no unit of the tail
+// has expired.
 func exactLeft(s *Sim, r *simRequest, i int) int64 {
 	rl, k := r.Charges[i].Rule, r.windows[i]
 	left := rl.Limit
@@ -41,7 +42,7 @@ func exactLeft(s *Sim, r *simRequest, i int) int64 {
 			names = append(names, h.SimName)
 		}
 	}
-	for n := rule.GridOf(&rl).First(k.N); n <= k.N; n++ {
+	for n := s.Grid(rl).First(k.N); n <= k.N; n++ {
 		for _, name := range names {
 			if t := s.tally[SimKey{name, n}]; t != nil {
 				left -= t.Used + t.void

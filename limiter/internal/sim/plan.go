@@ -54,6 +54,8 @@ const (
 	opGovern                 // time advances to `a` milliseconds after the newest roster takes effect
 	opSummarize              // Node asks all nodes that it reaches when they last spent from their token buckets
 	opWriteOff               // node `other` inherits the part of the removed Node's shares that Node has not pledged
+	opRaise                  // the cluster's level rises to 16
+	opRestart                // Node stops cleanly, and starts again with its stamps
 
 	// These operations need SimOptions.afterStep (see loss_test.go).
 
@@ -74,7 +76,7 @@ var opNames = [...]string{
 	"advance", "edge", "take", "horizon", "leader", "join", "remove", "replace", "reorder", "learn", "late", "limit", "crash",
 	"start", "clock", "pause", "resume", "cut", "split", "heal", "net", "replay", "news", "sweep", "refund", "reset",
 	"hand back", "forget", "stall", "die", "depart", "bequeath", "leave", "lose lists", "hoard", "drain", "govern", "census",
-	"write off", "adopt", "report", "restore", "recover", "steady", "lose", "settle", "claim",
+	"write off", "raise", "restart", "adopt", "report", "restore", "recover", "steady", "lose", "settle", "claim",
 }
 
 // In an opTake step, these values of Step.Node spread the requests over several nodes.
@@ -281,6 +283,12 @@ func (s *Sim) Do(st Step) {
 		}
 	case opWriteOff:
 		s.WriteOff(n, s.Nodes[st.other%len(s.Nodes)])
+	case opRaise:
+		s.RaiseLevel()
+	case opRestart:
+		if runs {
+			s.Restart(n)
+		}
 	case opSummarize:
 		TakeSummary(s, n)
 	case opDrain:

@@ -35,6 +35,7 @@ import (
 //   - I6: A client that stays within its limit is not refused (fair.go).
 //   - I7: A unit that no client has used is either back, or the account lists it as lost and a restore gives it back.
 //     Only a bounded part of the loans and grants can be missing otherwise (steady_test.go).
+//   - I8: From level 16 on, no span of a sliding window's length holds more than the limit (span.go).
 //
 // I2, I3 and I6 hold only without faults. One schedule in eight therefore ends by removing all faults and then checking these
 // three (end.go).
@@ -75,6 +76,7 @@ type SimOptions struct {
 	oneEpoch      bool // true if the disk keeps only the period since the last jump of the clock
 	Pledges       bool // true if calendar weeks, months and years use pledges
 	level7        bool // true if the cluster's level is below 8
+	Level15       bool // true if the cluster's level is below 16 until opRaise
 	unfenced      bool // true if the log wrongly accepts pledges from a node that already has an heir
 	crowded       bool // true if the token files have no free slots
 	noUptime      bool // true if the machines do not report their uptime
@@ -96,6 +98,8 @@ type simRequest struct {
 	since    int64         // the true time at which the request arrived
 	looked   int64         // the true time at which the request was last tried
 	stale    int64         // the milliseconds between the reading of the clock and the decision
+	stalest  int64         // the value of stale at the first try
+	passes   []*simPass    // the admissions under sliding windows
 	windows  []SimKey      // the subwindow in which each charge counts
 	spends   []*simSpend   // the admission of each charge to a token bucket; nil for other charges
 }
@@ -193,6 +197,10 @@ type Sim struct {
 	packed  [2]int // how often Audit found a packed (serialized) window bucket (index 0) or token bucket (index 1)
 	counts  int    // how often Audit found a token bucket from which at least two nodes had admitted requests
 
+	passes                  map[int][]*simPass // the recent admissions under each sliding window, by index in Buckets
+	leastOffset, mostOffset int64              // the range of the offsets that any clock has had, and of 0
+	strictFrom              int64              // the horizon at which the level became 16, in Unix milliseconds
+
 	restores []rule.State // the replicated state before each restore of lost shares
 	ends     []simEnd     // the ends of processes in a steady client's schedule (see steady_test.go)
 
@@ -225,6 +233,7 @@ func New(seed uint64, opt SimOptions) *Sim {
 	s := &Sim{opt: opt, pcg: pcg, Rng: rand.New(pcg), tally: map[SimKey]*simTally{}, Cut: map[[2]int]bool{},
 		loss: opt.loss, repeat: opt.repeat, delay: opt.Delay, Buckets: slices.Clone(opt.Buckets)}
 	s.names, s.tokens, s.force = map[rule.BucketID]SimName{}, map[SimName]*simTokens{}, make([]simForce, len(s.Buckets))
+	s.passes = map[int][]*simPass{}
 	for i, b := range s.Buckets {
 		s.earlier = append(s.earlier, b.Rule)
 		s.names[b.ID] = SimName{Bucket: i}
@@ -353,6 +362,7 @@ func (s *Sim) Clock(n *SimNode) int64 { return s.Now + n.Offset }
 
 // Instant returns the current readings of n's wall clock and monotonic clock.
 func (s *Sim) Instant(n *SimNode) rule.Instant {
+	s.leastOffset, s.mostOffset = min(s.leastOffset, n.Offset), max(s.mostOffset, n.Offset)
 	return rule.Instant{Millis: s.Clock(n), Mono: (s.Now - n.dozed) * 1e6}
 }
 
@@ -387,6 +397,7 @@ func (s *Sim) CommitRoster() {
 	st.Quotas = st.Quotas || !s.opt.Pledges // Pledges exist only below level 5.
 	st.RecordGrants = st.Quotas && !s.opt.level7
 	st.ReportJumps = st.RecordGrants
+	st.Strict = st.Strict || (st.RecordGrants && !s.opt.Level15)
 	for _, i := range s.Members {
 		r.Nodes = append(r.Nodes, fmt.Sprintf("n%d", i))
 	}
@@ -454,7 +465,7 @@ func (s *Sim) One(b int) *simRequest {
 // waiting request joins n.Waiting, and Advance retries it.
 func (s *Sim) Attempt(n *SimNode, r *simRequest) rule.Outcome {
 	w := r.W
-	r.looked = s.Now
+	r.looked, r.stalest = s.Now, max(r.stalest, r.stale)
 	if w != nil && w.Waited && w.Pause() == 0 {
 		n.Led.CancelWait(w, r.Charges)
 		w = nil
@@ -530,6 +541,17 @@ func (s *Sim) Kill(n *SimNode) {
 	n.Waiting, n.Done, n.buffer = nil, nil, nil
 }
 
+// Restart stops n cleanly without a stand-in, and starts it again at once.
+func (s *Sim) Restart(n *SimNode) {
+	n.Led.Close()
+	saved := n.Led.SaveStamps()
+	s.Kill(n)
+	s.Start(n, StartKeep)
+	if ok := n.Led.LoadStamps(saved); !ok {
+		s.fail("stamps: %s cannot read what it has saved", n.ID)
+	}
+}
+
 // Refund refunds a random one of the requests that n has admitted.
 func (s *Sim) Refund(n *SimNode) {
 	if len(n.Done) == 0 {
@@ -546,6 +568,9 @@ func (s *Sim) Refund(n *SimNode) {
 			s.At(r.windows[i]).Used -= r.Charges[i].Cost
 			s.At(r.windows[i]).void += r.Charges[i].Cost
 		}
+	}
+	for _, p := range r.passes {
+		p.units = 0
 	}
 	n.Led.Refund(r.Charges)
 	n.Led.Refund(r.Charges) // A second refund must have no effect.

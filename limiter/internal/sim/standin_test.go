@@ -325,6 +325,50 @@ func TestStandIn_GrantIsCreditedOnce(t *testing.T) {
 	}
 }
 
+// A node borrows two units, two seconds apart, and its stand-in releases the first when it has expired. After its restart, the
+// node must not release that unit again in place of the second.
+func TestStandIn_UnitIsReleasedOnce(t *testing.T) {
+	t.Parallel()
+	for _, off := range []rule.StrictSafeguards{0, rule.ReleaseOnce} {
+		rl := rule.Rule{Limit: 4, Window: 60, Algorithm: rule.SlidingWindow}
+		r := newRestarts(1, SimOptions{
+			Nodes: 2, Slots: 64, Delay: 1, Buckets: []SimBucket{{rule.BucketID{1}, rl}},
+			started: func(l *ledger.Ledger) { l.DisabledStrict = off },
+		}, 0)
+		r.HorizonAt(r.Now + 600_000)
+		spend := func(node int, after int64) {
+			r.Advance(after)
+			r.tend(true)
+			r.Heartbeats()
+			r.Gossip()
+			Tick(r.Sim, 2)
+			r.await(r.Nodes[node], 1)
+		}
+		spend(0, 60_000-r.Now%60_000)
+		spend(0, 0)
+		spend(0, 4000) // the next subwindow has only loans
+		spend(0, 2000)
+		r.stop(0, 300_000, 3)
+		r.hold(0, r.Nodes[1])
+		for _, after := range []int64{58_100, 0, 0} {
+			spend(1, after)
+		}
+		if r.Admitted != 7 {
+			t.Fatalf("%d of 7 pass beside the stand-in %s", r.Admitted, r.Failure)
+		}
+		r.release(0)
+		if !r.start(0, StartKeep) {
+			t.Fatal("the shares have not come back")
+		}
+		r.settle(r.Nodes[0])
+		spend(0, 0)
+		spend(1, 0)
+		if (Kind(r.Failure) == "I8") != (off != 0) {
+			t.Errorf("without %#x: %d pass, and the failure is %q", off, r.Admitted, r.Failure)
+		}
+	}
+}
+
 // rollingRestart restarts all nodes in turn, each down for the given time. Clients send 90 % of their limits evenly to the nodes
 // that run. Half of them begin when the first node is down. If orderly is false, the nodes are killed.
 func rollingRestart(nodes int, downMillis int64, orderly bool) *restarts {

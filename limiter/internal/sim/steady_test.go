@@ -81,7 +81,7 @@ func noteEnd(s *Sim, n *SimNode, lost bool) {
 // mostUnlisted returns the most units that the open window may lack although the account lists no loss.
 func mostUnlisted(s *Sim) (units int64) {
 	rl := s.Buckets[0].Rule
-	g := rule.GridOf(&rl)
+	g := s.Grid(rl)
 	for _, e := range s.ends {
 		if g.At(e.at+noticeMillis) < g.First(g.At(s.Now)) {
 			continue
@@ -102,7 +102,7 @@ func mostUnlisted(s *Sim) (units int64) {
 // If the node has left, the amounts by which its share had fallen count too: it may have left with a grant undelivered.
 func movedShare(s *Sim, e simEnd) (units int64) {
 	b := s.Buckets[0]
-	g, rosters := rule.GridOf(&b.Rule), s.Log[len(s.Log)-1].Rosters[:e.rosters]
+	g, rosters := s.Grid(b.Rule), s.Log[len(s.Log)-1].Rosters[:e.rosters]
 	// shareIn returns the node's share of the window that begins with subwindow n, as an even part of the limit.
 	shareIn := func(n int64) (share int64) {
 		for _, r := range rosters {
@@ -142,7 +142,7 @@ func claim(s *Sim) {
 	if len(running(s)) == 0 || len(st.Shortfalls(rl, s.Now, down)) > 0 {
 		return // Only a shrunk schedule ends with a shortfall.
 	}
-	g := rule.GridOf(&rl)
+	g := s.Grid(rl)
 	missing := func() int64 {
 		left, n := rl.Limit, g.At(s.Now)
 		for i := g.First(n); i <= n; i++ {
@@ -320,7 +320,7 @@ func wholeLimit(p *schedule) *schedule {
 // In these schedules, a node loses its counters soon after its share has grown. Its grants are missing, within their bound.
 func TestLedger_LostGrantsAreBounded(t *testing.T) {
 	t.Parallel()
-	for _, seed := range []uint64{400, 417} {
+	for _, seed := range []uint64{400, 416} {
 		if failure := steadySchedule(seed).Run(false).Failure; failure != "" {
 			t.Errorf("schedule %d: %s", seed, failure)
 		}
@@ -354,11 +354,11 @@ func TestLedger_LostLoansAreBounded(t *testing.T) {
 }
 
 // If a subwindow begins while four nodes run, the heir of one of them holds half of the windows that begin then. That ends after
-// one window.
+// one window and its tail.
 func TestLedger_HeirHoldsHalfForOneWindow(t *testing.T) {
 	t.Parallel()
 	rl := rule.Rule{Limit: 300, Window: 3600, Algorithm: rule.SlidingWindow}
-	for sinceMillis, want := range map[int64]int{300_000: 150, 3_600_000: 200} {
+	for sinceMillis, want := range map[int64]int{300_000: 150, 3_825_000: 200} {
 		s := ClockSim(3, rl)
 		s.Do(Step{Op: OpJoin, Node: 3})
 		pass(s, 300_000)

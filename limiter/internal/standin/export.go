@@ -1,7 +1,6 @@
 package standin
 
 import (
-	"bytes"
 	"encoding/binary"
 	"math"
 
@@ -20,13 +19,16 @@ import (
 //	export     magic · Incarnation · sequence number · end of the stand-in · To · Ended · both of Lost · TokensTo ·
 //	           First · Last · Refilled · Births · Refill · number of nodes · their names, first that of the shares' node ·
 //	           buckets
-//	bucket     ID (16 bytes) · tenant · window in seconds · algorithm · Limit · tokens, or the number of subwindows and each subwindow
+//	bucket     ID (16 bytes) · tenant · window in seconds · algorithm · Limit · tokens, or the number of subwindows and each subwindow ·
+//	           with strictMagic, for a window: its stamps (see table.Bucket.AppendStamps)
 //	tokens     Burst · Highest · Generation · Content · Lent
 //	subwindow  N · Used · Given · Received · Lost · number of transfer counters · each counter
 //	counter    the peer's position among the names · Inc · Value · Out · Kind · After
 
 const (
 	magic = "SLSTAND1"
+	// strictMagic takes the place of magic from level 16 on.
+	strictMagic = "SLSTAND2"
 	// seqMargin is added to the sequence number, because a stopped ledger may still number packets that it does not send.
 	seqMargin = 1 << 24
 )
@@ -54,7 +56,11 @@ func Export(l *ledger.Ledger, t rule.Instant, untilMillis int64) (data []byte, e
 	// The clock's history is read last, because it tells which counters may have been dropped meanwhile.
 	a := absenceOf(l, v.OwnLoss)
 	peers := *l.Peers.List.Load()
-	data = appendNumbers([]byte(magic), int64(l.Inc), int64(l.Seq.Load()+seqMargin), untilMillis)
+	data = []byte(magic)
+	if v.State.Strict {
+		data = []byte(strictMagic)
+	}
+	data = appendNumbers(data, int64(l.Inc), int64(l.Seq.Load()+seqMargin), untilMillis)
 	data = appendNumbers(data, a.To, a.Ended, a.Lost[0], a.Lost[1], a.TokensTo)
 	data = appendNumbers(data, int64(holding.First), int64(holding.Last))
 	data = appendNumbers(data, holding.Refilled, holding.Births, int64(holding.Refill))
@@ -108,12 +114,16 @@ func appendBucket(out []byte, l *ledger.Ledger, v *roster.View, b *table.Bucket,
 			out = appendNumbers(out, int64(c.Peer), int64(c.Inc), c.Value, int64(rule.Bit(c.Out)), int64(c.Kind), int64(c.After))
 		}
 	}
+	if v.State.Strict {
+		out = b.AppendStamps(out)
+	}
 	return out
 }
 
 // reader reads an export. It checks every value, because the bytes come from another node or from a disk.
 type reader struct {
 	wire.Reader
+	strict  bool // true if the export has stamps
 	node    string
 	names   []string
 	seq     uint64
@@ -124,8 +134,10 @@ type reader struct {
 
 // readHead reads an export up to its first bucket.
 func readHead(data []byte) (*reader, error) {
-	data, ok := bytes.CutPrefix(data, []byte(magic))
 	in := &reader{Reader: wire.Reader{B: data}}
+	format := string(in.bytes(len(magic)))
+	in.strict = format == strictMagic
+	ok := in.strict || format == magic
 	in.absence.Incarnation = in.Uvarint()
 	in.seq = in.Uvarint()
 	in.until = in.amount()
@@ -233,6 +245,7 @@ func (in *reader) fillBucket(l *ledger.Ledger, name *wire.BucketName, stock *tok
 		return nil
 	}
 	b.Limit = max(b.Limit, name.Rule.Limit)
+	var released []table.Subwindow // the releases whose transfer counters l does not get
 	for range in.Bounded(math.MaxUint16) {
 		got := table.Subwindow{
 			N:        in.Bounded(1 << 40),
@@ -242,8 +255,14 @@ func (in *reader) fillBucket(l *ledger.Ledger, name *wire.BucketName, stock *tok
 			Lost:     in.Bounded(1) == 1,
 		}
 		for range in.Bounded(math.MaxUint16) {
-			if err := in.transfer(l, &got); err != nil {
+			c, holds, err := in.transfer(l)
+			switch {
+			case err != nil:
 				return err
+			case holds:
+				got.Transfers = append(got.Transfers, c)
+			case c.IsGivenRelease():
+				released = append(released, table.Subwindow{N: got.N, Transfers: []wire.TransferCounter{c}})
 			}
 		}
 		wholeUnits := got.Used%rule.Unit == 0 && got.Given%rule.Unit == 0 && got.Received%rule.Unit == 0
@@ -265,29 +284,32 @@ func (in *reader) fillBucket(l *ledger.Ledger, name *wire.BucketName, stock *tok
 		w.Received += max(-more, 0)
 		l.Persist(b, w)
 	}
+	if in.strict {
+		table.ReadStamps(&in.Reader, b)
+	}
+	for i := range released {
+		l.UnstampReleases(b, &released[i])
+	}
 	sh.MarkDirtyNormal(b)
 	return nil
 }
 
-// transfer reads a transfer counter, and adds it to w if it holds for l.
-func (in *reader) transfer(l *ledger.Ledger, w *table.Subwindow) error {
+// transfer reads a transfer counter, and reports whether it holds for l.
+func (in *reader) transfer(l *ledger.Ledger) (c wire.TransferCounter, holds bool, err error) {
 	name := in.names[in.Bounded(int64(len(in.names)-1))]
-	c := wire.TransferCounter{
-		Inc: in.Uvarint(), Value: in.amount(), Out: in.Bounded(1) == 1, Kind: wire.TransferKind(in.Bounded(1)),
-		After: uint8(in.Bounded(math.MaxUint8)),
+	c = wire.TransferCounter{
+		Inc: in.Uvarint(), Value: in.amount(), Out: in.Bounded(1) == 1,
+		Kind: wire.TransferKind(in.Bounded(int64(wire.TransferRelease))), After: uint8(in.Bounded(math.MaxUint8)),
 	}
 	var known bool
 	c.Peer, known = l.Peers.Add(name)
 	if !known || in.Bad || c.Value%rule.Unit != 0 {
-		return ErrMalformed
+		return c, false, ErrMalformed
 	}
 	// The total of a transfer belongs to one incarnation. A stand-in continues that incarnation, but the restarted node does not. If
 	// it sent an old total again, the peer would credit it again. Only a grant that the node has received stays valid.
 	receivedGrant := c.Kind == wire.TransferGrant && !c.Out
 	// A stand-in needs all totals. Without them, it would credit a repeated packet a second time.
 	continues := l.Inc == in.absence.Incarnation && l.Disabled.Keeps(rule.MoveTransfers)
-	if receivedGrant || continues {
-		w.Transfers = append(w.Transfers, c)
-	}
-	return nil
+	return c, receivedGrant || continues, nil
 }

@@ -48,7 +48,7 @@ func Open(data []byte, host *ledger.Ledger, t rule.Instant) (*Share, error) {
 	})}
 	s.RanBefore = true
 	s.ShortOnly = true
-	s.Disabled = host.Disabled
+	s.Disabled, s.DisabledStrict = host.Disabled, host.DisabledStrict
 	s.Seq.Store(in.seq) // peers ignore a report with a lower number than they have seen from this incarnation
 	valid := s.Follow(host.View.Load().State)
 	if !valid {

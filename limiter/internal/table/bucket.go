@@ -6,6 +6,7 @@ import (
 	"sluice/limiter/internal/clock"
 	"sluice/limiter/internal/roster"
 	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/stamps"
 	"sluice/limiter/internal/wire"
 )
 
@@ -98,6 +99,9 @@ type Bucket struct {
 	Alg  rule.Algorithm
 	// Overflow is true for an overflow bucket, which counts for several buckets that did not fit into the table.
 	Overflow bool
+	// Strict is true if the shard is strict (see Table.MakeStrict). It changes only while the shard is locked, so one operation sees
+	// one grid.
+	Strict bool
 	// Live is true while the struct holds a bucket. It is false while the struct waits to be reused.
 	Live bool
 	// Dirty is true if the bucket has changed since its counters were last gossiped to the peers.
@@ -125,6 +129,8 @@ type Bucket struct {
 	// Headroom caches how many units are left after the last admission. It is declared next to Subwindows because most requests
 	// read both. It is discarded when the idle bucket is serialized.
 	Headroom Headroom
+	// Stamps says when this node has admitted the units of a sliding window. Each stamp lies in one of the Subwindows.
+	Stamps stamps.Log
 	// Slots holds the numbers of a sliding window's slots in the records file.
 	Slots []int32
 	// rank caches the results of OwnRank and FirstNode for up to two rosters. The result for the roster r is in rank[r.Index&1].
@@ -177,7 +183,7 @@ func (b *Bucket) Open(n int64) *Subwindow {
 func (b *Bucket) reset() {
 	*b = Bucket{
 		Index: b.Index, Subwindows: b.Subwindows[:0], Slots: b.Slots[:0], Peers: b.Peers[:0], transfers: b.transfers[:0],
-		Spare: b.TokenMemory(),
+		Spare: b.TokenMemory(), Stamps: b.Stamps.Emptied(),
 	}
 }
 
@@ -290,4 +296,4 @@ func (b *Bucket) Is(rl *rule.Rule) bool {
 }
 
 // Grid returns the division of time into b's subwindows.
-func (b *Bucket) Grid() rule.Grid { return rule.NewGrid(b.Span, b.Alg) }
+func (b *Bucket) Grid() rule.Grid { return rule.NewGrid(b.Span, b.Alg).WithTail(b.Strict) }

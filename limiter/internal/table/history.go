@@ -164,9 +164,9 @@ func (tb *Table) Acted(b *Bucket, n int64) bool {
 // expired reports whether the counters of subwindow n may be dropped. Normally they may be dropped one window length plus
 // SlackMillis after the subwindow ends (see [Table.Gone]).
 //
-// That rule covers only subwindows that this node's clock has been in. But a sliding window can book a transfer up to 15
-// subwindows in the past. So a node that starts in subwindow 115 can have counters in subwindow 100, which its clock has never
-// been in. Those counters expire together with the counters of subwindow 115.
+// That rule covers only subwindows that this node's clock has been in. But a sliding window can book a transfer up to 16
+// subwindows in the past. So a node that starts in subwindow 116 can have counters in subwindow 100, which its clock has never
+// been in. Those counters expire together with the counters of subwindow 116.
 func (tb *Table) expired(b *Bucket, n int64) bool {
 	g, epochs := b.Grid(), tb.History.Load().Epochs
 	goneAt := g.End(g.Last(n)) + g.Length() + tb.SlackMillis
@@ -264,7 +264,10 @@ func (tb *Table) LostFor(v *roster.View, b *Bucket, n int64) int64 {
 	if v.Generations != nil && g.Aligned(first) < v.Generations.Names[b.ID].Earlier {
 		// An earlier reset had moved the bucket to a temporary ID. Part of this window was counted under that ID, which is no
 		// longer known, so the node cannot tell what it spent.
-		return g.Subwindows
+		return g.Reach()
+	}
+	if !tb.DisabledStrict.Keeps(rule.LostTail) {
+		first += g.Tail
 	}
 	if !tb.Disabled.Keeps(rule.LostForAWindow) {
 		first = n

@@ -19,12 +19,12 @@ import (
 // amount is stored as units <<1 if it is a whole number of units, otherwise as milliunits <<1 | 1. The lines "subwindow",
 // "counter" and "peer" list the fields of a [Subwindow], a [wire.TransferCounter] and a [PeerState].
 //
-//	bucket     algorithm | PackedSlot | packedOwn | packedCanWait (1) ·
+//	bucket     algorithm | PackedSlot | packedOwn | packedCanWait | packedStamps (1) ·
 //	           with PackedSlot: the main slot (4); without: the ID (16) ·
 //	           with packedOwn: the tenant (4) · without PackedSlot: the window length in seconds ·
 //	           limit · number of subwindows <<2 | number of peers, or packedMore ·
 //	           with packedMore: number of peers · number of further slots · each further slot ·
-//	           each subwindow · each peer
+//	           each subwindow · with packedStamps: the stamps (see stamps.Log.AppendPacked) · each peer
 //	subwindow  short form, if no flag is set and it directly follows the previous subwindow: whole units used <<1
 //	           long form: flags <<1 | 1 · its number minus the previous subwindow's number · used ·
 //	           each if its flag is set: slot · given · received · Refused (1) · number of transfer counters, and each counter
@@ -46,6 +46,8 @@ const (
 	// PackedSlot is set in the first byte if the packed bucket omits its ID and window length. Both are then read from the
 	// bucket's first slot in the records file, its main slot.
 	PackedSlot = 0x10
+	// packedStamps is set in the first byte of a sliding window that has stamps.
+	packedStamps = 0x20
 	// packedMore is an escape value for the two bits that hold a packed bucket's number of peers. It means that the numbers of
 	// peers and of record slots follow separately. It is used for more than two peers, or more than one entry in Bucket.Slots.
 	packedMore = 3
@@ -152,6 +154,10 @@ func (r *RecordFile) AppendPacked(p []byte, b *Bucket) []byte {
 		w := &b.Subwindows[i]
 		p = appendSubwindow(p, w, main, n)
 		n = w.N
+	}
+	if !b.Stamps.Empty() {
+		p[first] |= packedStamps
+		p = b.Stamps.AppendPacked(p, b.Grid().Begin(b.Subwindows[0].N))
 	}
 	for i := range b.Peers {
 		k := &b.Peers[i]
@@ -365,6 +371,9 @@ func (r *RecordFile) unpack(p []byte, b *Bucket, withPeers bool) {
 		}
 		n = w.N
 	}
+	if p[0]&packedStamps != 0 {
+		b.Stamps.Unpack(u.stamps(), b.Grid().Begin(b.Subwindows[0].N))
+	}
 	if !withPeers {
 		return
 	}
@@ -433,6 +442,13 @@ func (u *unpacker) subwindow(w *Subwindow, main int32, before int64) (transfers 
 		return 0
 	}
 	return u.uvarint()
+}
+
+// stamps returns the packed stamps without decoding them.
+func (u *unpacker) stamps() (p []byte) {
+	length := u.uvarint()
+	p, u.p = u.p[:length], u.p[length:]
+	return p
 }
 
 func (u *unpacker) transfer() wire.TransferCounter {

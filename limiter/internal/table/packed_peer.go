@@ -63,6 +63,9 @@ func (sh *Shard) OpenPeer(name *wire.BucketName, at *PackedPeer, k *PeerState) b
 		}
 		n = w.N
 	}
+	if p[0]&packedStamps != 0 {
+		u.stamps()
+	}
 	at.middle = u.since(middle)
 	at.before = n
 	var back []byte

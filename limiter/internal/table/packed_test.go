@@ -16,10 +16,10 @@ func TestPacked_KnowsEveryField(t *testing.T) {
 		of   any
 		want string
 	}{
-		{Bucket{}, "ID Span Alg Overflow Live Dirty recent SkipSweep NoTenant Index Tenant dirtyKind ListAt Limit Subwindows Headroom Slots rank Peers transfers Ask Tokens Spare First"},
+		{Bucket{}, "ID Span Alg Overflow Strict Live Dirty recent SkipSweep NoTenant Index Tenant dirtyKind ListAt Limit Subwindows Headroom Stamps Slots rank Peers transfers Ask Tokens Spare First"},
 		{Subwindow{}, "N Used Given Received Transfers Slot Lost Inexact Audited Refused"},
 		{wire.TransferCounter{}, "Value Inc Peer Out Kind After"},
-		{wire.Counters{}, "N Limit Base Wait Lost Inexact Ages Subwindows"},
+		{wire.Counters{}, "N Limit Base Wait Lost Inexact Ages Subwindows Oldest Newest"},
 		{PeerState{}, "Peer Denied Unanswered Inc Seq AskSeq AskSubwindow AskWant AskSent BackoffUntil Counters"},
 		{ask{}, "BackoffUntil Waiting BySubwindow Queued OverdueAt Waiters Missed FailedSearches SearchedAt SearchFrom RepeatFrom"},
 		{Tokens{}, "Content Frac At Limit Burst Spent SpentAt SpentLimit Highest Due Missing Filled Spilled SpillEnded Birth Generation Counted CountFrom Loans"},

@@ -13,7 +13,7 @@ import (
 //
 // Each counter has a slot. It counts as one of the sliding window's slots (see records_subwindows.go), in a lane for grants.
 //
-//	word 3  the receiver's incarnation, for a given grant <<36 | After <<32 | the number of the subwindow
+//	word 3  the receiver's incarnation, for a given grant <<36 | After mod 16 <<32 | the number of the subwindow
 //	word 4  the rule.NodeHash of the peer
 //	word 5  the total in milliunits
 //
@@ -43,7 +43,7 @@ func (r *RecordFile) grant(slot int32) grantRecord {
 	s := r.slot(slot)
 	return grantRecord{n: r.firstSubwindow(slot), peer: s[4], counter: wire.TransferCounter{
 		Kind: wire.TransferGrant, Out: r.lane(slot) == laneGrantGiven,
-		Inc: s[3] >> grantInc, After: uint8(s[3]>>grantAfter) % rule.SlidingSubwindows, Value: int64(s[5]),
+		Inc: s[3] >> grantInc, After: (uint8(s[3]>>grantAfter)-1)%rule.SlidingSubwindows + 1, Value: int64(s[5]),
 	}}
 }
 
@@ -57,7 +57,8 @@ func (r *RecordFile) putGrant(b *Bucket, g grantRecord) int32 {
 	if inc > math.MaxUint64>>grantInc {
 		inc = 0 // the receiver takes 0 for one of its earlier processes, which is safe
 	}
-	content := [3]uint64{inc<<grantInc | uint64(g.counter.After)<<grantAfter | uint64(g.n), g.peer, uint64(g.counter.Value)}
+	after := uint64(g.counter.After % rule.SlidingSubwindows) // After is from 1 to 16
+	content := [3]uint64{inc<<grantInc | after<<grantAfter | uint64(g.n), g.peer, uint64(g.counter.Value)}
 	for _, slot := range b.Slots {
 		if r.lane(slot) == ln && r.firstSubwindow(slot) == g.n && r.slot(slot)[4] == g.peer {
 			r.set(r.at(slot)+3, content[0]) // first, or a crash could leave the higher total with the earlier After

@@ -125,8 +125,8 @@ func (r *RecordFile) putDigit(b *Bucket, ln lane, n int64, digit byte) int32 {
 // slot. If both fail, it notes in the file's header that a record is missing, and returns -1.
 func (r *RecordFile) slotFor(b *Bucket, ln lane, n int64) int {
 	g := b.Grid()
-	// The node can still record a transfer for subwindow n when its clock has reached subwindow n+15. So if no slot is available,
-	// the file's header must say that records may be missing up to the start of subwindow n+15.
+	// The node can still record a transfer for subwindow n when its clock has reached the last subwindow of its window. So
+	// if no slot is available, the file's header must say that records may be missing up to the start of that subwindow.
 	reach := g.Begin(g.Last(n))
 	if n < RingLen || n > math.MaxUint32 {
 		r.mu.Lock()

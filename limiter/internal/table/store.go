@@ -111,7 +111,7 @@ func (sh *Shard) Peek(id *rule.BucketID) *Bucket {
 	if *e&EntryUnpacked != 0 {
 		return sh.Slab[*e&entryAt]
 	}
-	b := &Bucket{}
+	b := &Bucket{Strict: sh.strict}
 	sh.Records.Unpack(sh.Arena.Bytes(*e&entryAt), b)
 	return b
 }
@@ -164,6 +164,7 @@ func (sh *Shard) Alloc() *Bucket {
 		sh.Slab[i] = b
 	}
 	b.Live = true
+	b.Strict = sh.strict
 	b.recent = true
 	sh.newest = b
 	return b
@@ -213,6 +214,9 @@ func (tb *Table) Pack(sh *Shard, b *Bucket, mono int64) bool {
 	}
 	if !tb.Without.Keeps(rule.RememberSpill) && b.Tokens != nil && b.Tokens.Content > 0 {
 		b.Tokens.Spilled = 0
+	}
+	if tb.shortOfMemory(sh) {
+		b.Stamps.Merge(b.Grid(), b.Stamps.Latest())
 	}
 	sh.Buf = tb.Records.AppendPacked(sh.Buf[:0], b)
 	at := sh.Arena.Alloc(len(sh.Buf))
@@ -323,6 +327,7 @@ func (sh *Shard) open(at Entry, withPeers bool) *Bucket {
 	}
 	b.reset()
 	b.Live = true
+	b.Strict = sh.strict
 	sh.Records.unpack(sh.Arena.Bytes(at), b, withPeers)
 	return b
 }

@@ -53,6 +53,8 @@ type Table struct {
 	Available bool
 	// Disabled is the set of safeguards that a test has switched off. It is 0 in production.
 	Disabled rule.Safeguards
+	// DisabledStrict is the same for the safeguards of strict sliding windows.
+	DisabledStrict rule.StrictSafeguards
 	// Without is the set of heuristics that a test has switched off. It is 0 in production.
 	Without rule.Heuristics
 	// SkewMillis is the most that the nodes' clocks may differ. The node lends units of a window only from SkewMillis before the
@@ -160,6 +162,8 @@ type Shard struct {
 	Closed bool
 	// Left is true once this node is leaving the cluster permanently. The shard then neither spends nor lends.
 	Left bool
+	// strict is true once Table.MakeStrict has reached the shard.
+	strict bool
 	// Slab holds the unpacked buckets, which are ready for use. The elements at the indexes in Free are unused, and may be nil.
 	Slab []*Bucket
 	// Free holds the unused indexes of Slab.
@@ -356,7 +360,7 @@ func overflowBucket(tb *Table, sh *Shard, id *rule.BucketID, rl rule.Rule) *Buck
 
 // AddOverflow creates an empty overflow bucket. id is a result of rule.OverflowID.
 func (sh *Shard) AddOverflow(id rule.BucketID, s rule.Span, alg rule.Algorithm) *Bucket {
-	b := &Bucket{ID: id, Span: s, Alg: alg, Overflow: true, Live: true}
+	b := &Bucket{ID: id, Span: s, Alg: alg, Overflow: true, Live: true, Strict: sh.strict}
 	b.Subwindows = b.First[:0]
 	if sh.Overflows == nil {
 		sh.Overflows = make(map[rule.BucketID]*Bucket)
@@ -397,6 +401,7 @@ func (tb *Table) DropExpired(b *Bucket) {
 			if w.Slot != NoSlot {
 				tb.Records.Erase(w.Slot, w.N)
 			}
+			b.Stamps.RemoveAll(b.Grid().Begin(w.N), b.Grid().End(w.N)-1)
 			continue
 		}
 		keep = append(keep, w)

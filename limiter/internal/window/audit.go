@@ -61,9 +61,9 @@ func mayBeInherited(v *roster.View, g rule.Grid, n int64) bool {
 	return v.InheritedTo != 0 && g.Begin(n) < v.InheritedTo
 }
 
-// Sum returns the tally of b's window that ends with subwindow n.
+// Sum returns the tally of b's window that ends with subwindow n. It leaves out the tail, whose units may have expired.
 func Sum(b *table.Bucket, v *roster.View, n int64) (a tally) {
-	g := b.Grid()
+	g := b.Grid().WithTail(false)
 	a.Inexact = mayBeInherited(v, g, g.First(n))
 	for i := range b.Subwindows {
 		if w := &b.Subwindows[i]; w.N >= g.First(n) && w.N <= n {

@@ -3,6 +3,7 @@ package window
 import (
 	"sluice/limiter/internal/roster"
 	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/stamps"
 	"sluice/limiter/internal/table"
 	"sluice/limiter/internal/wire"
 )
@@ -69,7 +70,7 @@ func (ws *Windows) MayBorrow(
 	if ws.spareElsewhere(v, b, r, n, limit, t, lacking) >= lacking {
 		return true
 	}
-	return ws.worthSearch(v, b, &s, n, limit, limit*rule.Unit-used, all, t)
+	return ws.worthSearch(v, b, &s, n, limit, limit*rule.Unit-used+ws.maybeExpired(b, n), all, t)
 }
 
 // Borrow adds loan requests (asks) to out, for the milliunits that this node lacks. It asks for enough to pay for the request w
@@ -224,6 +225,8 @@ func (ws *Windows) SendAsk(
 	// and only repeats its total of 8.
 	m.Known = b.Find(m.N).Transferred(key)
 	m.KnownInc = key.Inc
+	released, _ := ws.release(sh, b, m.N, k, key.Inc)
+	m.Released = released.Value
 	m.Counters = wire.Counters{}
 	ws.ownCounters(&m.Counters, sh, v, b, m.N, m.Limit, t)
 	sh.Stats.Asks++
@@ -336,11 +339,19 @@ func (ws *Windows) onAsk(t rule.Instant, from uint16, h wire.Header, m *wire.Ask
 		v, g, n := ws.View.Load(), b.Grid(), m.N
 		ws.mergePeer(b, from, h, &m.Counters, t)
 		SetLimit(b, m.Limit)
+		b.Stamps.Merge(g, t.Millis-g.Length())
+		if m.KnownInc == ws.Inc {
+			total := wire.TransferCounter{Peer: from, Inc: h.Inc, Kind: wire.TransferRelease, Value: m.Released}
+			ws.creditRelease(sh, b, wire.Transfer{N: g.WithTail(true).First(n), TransferCounter: total})
+		}
 		// The clock's history allows for loans only up to SkewMillis after a subwindow's end (see clock.Epoch.Touches).
 		// After a restart without records, the node might not know that it has lent in an older subwindow.
 		if t.Millis >= g.Begin(n)-ws.SkewMillis && t.Millis <= g.End(n)+ws.SkewMillis {
 			ws.lend(sh, v, b, t, from, h, m, &answer)
 			ws.passOnStranded(sh, v, b, n, m.Limit, m.Search, t, out)
+			if m.Search {
+				ws.releaseAll(sh, b, n, t, out)
+			}
 			// Report up to this node's own subwindow, but only so far that the report still includes the asker's.
 			n = min(max(n, g.At(t.Millis)), n+g.Subwindows)
 		}
@@ -402,6 +413,9 @@ func (ws *Windows) lend(
 			total := ws.debit(sh, b, win, key, loan)
 			if total != nil { // the borrower may learn only of units that this node can no longer spend
 				answer.Total += loan
+			}
+			if !ws.DisabledStrict.Keeps(rule.SpenderStamps) {
+				b.Stamps.Add(b.Grid(), m.N, stamps.Stamp{Millis: ws.moment(b, m.N), Units: loan / rule.Unit}, 1)
 			}
 		}
 	}
@@ -479,7 +493,11 @@ func (ws *Windows) onAnswer(t rule.Instant, from uint16, h wire.Header, m *wire.
 	denied := m.Flags&wire.FlagDenied != 0 && !overtaken && !askedAhead
 	if pos := r.Position(from); denied && pos >= 0 && ws.peerSpare(v, b, r, pos, m.N, b.Limit, t) > 0 {
 		// The peer's report still shows spare units. Without a pause, each retry would ask it again in vain.
-		k.BackoffUntil = t.Mono + min(denyNanos<<k.Denied, denyMaxNanos)
+		pause := denyNanos
+		if b.Grid().Tail > 0 && ws.DisabledStrict.Keeps(rule.AskAgainSoon) {
+			pause = table.PollNanos // a release may reach the peer in a moment
+		}
+		k.BackoffUntil = t.Mono + min(pause<<k.Denied, denyMaxNanos)
 		k.Denied = min(k.Denied+1, table.MaxDenied)
 	} else if got > 0 {
 		k.Denied = 0
@@ -543,7 +561,7 @@ func (ws *Windows) credit(sh *table.Shard, b *table.Bucket, x wire.Transfer, ine
 // it moved the request.
 //
 // Moving helps if later requests have taken the units that w was waiting for. Suppose that w waits in subwindow 20, and the
-// window from 5 to 20 is full. The units spent in subwindow 5 become free in subwindow 21, so w can pass there but never in 20.
+// window is full. The units spent in subwindow 5 become free in subwindow 21, so w can pass there but never in 20.
 //
 // But a moved request counts against the client's limit until a later time. So moving is the last resort, and advances by only
 // one subwindow at a time.

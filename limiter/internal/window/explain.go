@@ -31,6 +31,9 @@ func (ws *Windows) Explain(sh *table.Shard, v *roster.View, b *table.Bucket, t r
 	e.Window = b.Span.At(t.Millis)
 	e.BeginMillis = g.End(n - g.Subwindows) // g.Begin can be early for a calendar window
 	e.EndMillis = g.End(n)
+	if g.Tail > 0 {
+		e.BeginMillis, e.EndMillis = t.Millis-g.Length(), t.Millis
+	}
 	if r := v.Governing(g.Begin(n)); r != nil {
 		e.RosterIndex = r.Index
 	}
@@ -41,7 +44,9 @@ func (ws *Windows) Explain(sh *table.Shard, v *roster.View, b *table.Bucket, t r
 			sum.Given += w.Given
 			sum.Received += w.Received
 			for _, c := range w.Transfers {
-				sum.AddTransfer(c, c.Value)
+				if c.Kind != wire.TransferRelease {
+					sum.AddTransfer(c, c.Value)
+				}
 			}
 		}
 	}
@@ -53,11 +58,11 @@ func (ws *Windows) Explain(sh *table.Shard, v *roster.View, b *table.Bucket, t r
 	var c wire.Counters
 	ws.ownCounts(&c, sh, v, b, n)
 	used, load, net := c.SumWindow(g, n)
-	for _, p := range c.Subwindows[1:g.Subwindows] {
+	for _, p := range c.Subwindows[1:g.Reach()] {
 		e.Charge -= rule.Milli(min(p.Net, 0)) // the unused loans of earlier subwindows
 	}
-	// The counts in c can include a removed node's. Its handoff has only a net, so the part of the net that b's
-	// counters do not explain is shown as given or received.
+	// The counts in c can include a removed node's, whose handoff has only a net, and they leave out the relief. So the part of the
+	// net that b's counters do not explain is shown as given or received.
 	inherited := load + net - int64(e.Charge) - used - sum.Net()
 	e.Used = rule.Milli(used)
 	e.Given = rule.Milli(sum.Given + max(inherited, 0))
@@ -77,12 +82,17 @@ func (ws *Windows) Explain(sh *table.Shard, v *roster.View, b *table.Bucket, t r
 		return
 	}
 	f := ws.ownForecast(sh, v, b, &st, n, limit)
-	for _, free := range f[:g.Subwindows] {
+	for _, free := range f[:g.Reach()] {
 		e.Free = append(e.Free, rule.Milli(free))
 	}
 	all, lost := ws.forecast(sh, v, b, &st, n, limit)
 	e.Idle = e.Idle || lost
-	e.NextMillis = max(all.When(g, n, rule.Unit, t.Millis), ws.loweredRetryMillis(sh, v, b, &st, n, limit, rule.Unit))
+	e.NextMillis = all.When(g, n, rule.Unit, t.Millis)
+	if ws.Remaining(sh, v, b, n, limit) == 0 {
+		e.NextMillis = ws.retryMillis(sh, v, b, n, limit, rule.Unit, e.NextMillis)
+	} else if g.Tail > 0 && !e.Idle && e.NextMillis == g.End(n) {
+		e.NextMillis = t.Millis // the forecast lacks the relief that an ask would bring
+	}
 }
 
 // explainPeers fills e.Peers with the peers' last reports on b. If a loan request is still unanswered, it describes that request

@@ -23,7 +23,7 @@ func (ws *Windows) addOtherID(s *usageBySubwindow, sh *table.Shard, v *roster.Vi
 		gen = v.Generations.Names[id]
 	}
 	other := usageBySubwindow{first: s.first}
-	addInheritedUsage(ws.Table, &other, v, &table.Bucket{ID: id, Span: b.Span, Alg: b.Alg}, n)
+	addInheritedUsage(ws.Table, &other, v, &table.Bucket{ID: id, Span: b.Span, Alg: b.Alg, Strict: b.Strict}, n)
 	otherBucket := sh.Peek(&id)
 	if otherBucket == nil {
 		otherBucket = sh.Overflows[rule.OverflowID(&id, b.Span, b.Alg)]

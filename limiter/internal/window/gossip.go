@@ -78,6 +78,7 @@ func (ws *Windows) Encode(
 	if p.Count == 0 {
 		ws.BeginPacket(p, t)
 	}
+	ws.Advance(sh, t.Millis)
 	var c wire.Counters
 	ws.ownCounters(&c, sh, v, b, n, b.Limit, t)
 	name := ws.WireName(b, n)

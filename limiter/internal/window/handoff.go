@@ -16,7 +16,7 @@ func eachInherited(
 	if leave.List == nil || leave.List.OfPledges() || g.Begin(g.First(n)) > leave.LatestWindow {
 		return
 	}
-	var seen uint32 // bit i is set once subwindow g.First(n)+i has been visited
+	var seen uint64 // bit i is set once subwindow g.First(n)+i has been visited
 	for _, id := range [...]rule.BucketID{b.ID, rule.OverflowID(&b.ID, b.Span, b.Alg)} {
 		list := leave.List.Of(id)
 		for i := range list {
@@ -94,6 +94,9 @@ func addInheritedUsage(tb *table.Table, s *usageBySubwindow, v *roster.View, b *
 				if sub > n && !tb.Disabled.Keeps(rule.CountSubwindowsAhead) {
 					return
 				}
+				if sub == s.first && !tb.DisabledStrict.Keeps(rule.InheritTail) {
+					return
+				}
 				s.used[sub-s.first] += e.Used
 				// A negative net is an unused loan. If it has ended, adding it would let an heir spend it twice.
 				if e.Net > 0 || !loanEnded(tb, leave, b, sub) {
@@ -108,7 +111,7 @@ func addInheritedUsage(tb *table.Table, s *usageBySubwindow, v *roster.View, b *
 // addInheritedGrants adds the grants that removed nodes had received to free, which has an element for each window that contains
 // subwindow n. A later restore ends them as it ends loans: an heir may have spent them before it lost its counters.
 func addInheritedGrants(
-	tb *table.Table, free *[rule.SlidingSubwindows]int64, v *roster.View, b *table.Bucket, n int64,
+	tb *table.Table, free *[rule.MaxReach]int64, v *roster.View, b *table.Bucket, n int64,
 ) {
 	if b.Alg != rule.SlidingWindow {
 		return

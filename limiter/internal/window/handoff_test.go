@@ -143,14 +143,14 @@ func TestHeir_ThreeReplacements(t *testing.T) {
 func TestHeir_LeaverAhead(t *testing.T) {
 	t.Parallel()
 	for _, unsafe := range []bool{false, true} {
-		rl := rule.Rule{Limit: 10, Window: 60, Algorithm: rule.SlidingWindow}
+		rl := rule.Rule{Limit: 10, Window: 120, Algorithm: rule.SlidingWindow}
 		s := sim.LeaveSim(2, rl)
-		s.Advance(60_000 - s.Now%60_000 - 10_000)
+		s.Advance(120_000 - s.Now%120_000 - 7500)
 		leaver, heir := s.Nodes[0], s.Nodes[1]
 		if unsafe {
 			sim.SwitchOff(rule.CountSubwindowsAhead)(heir.Led)
 		}
-		leaver.Offset = 12_000
+		leaver.Offset = 8400
 		s.HorizonAt(s.Now + 60_000)
 		sim.Tick(s, 1)
 		for range 10 {

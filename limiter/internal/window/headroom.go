@@ -14,7 +14,7 @@ import (
 // although the result for a busy bucket hardly ever changes. So an admission caches in the bucket how many more units may be
 // spent. This amount is the headroom, and the next requests only subtract from it.
 //
-// The cache changes no decision and no packet. It becomes invalid when its subwindow ends, or when the replicated state
+// The cache changes no decision and no packet. It becomes invalid when its subwindow ends or a unit expires, or when the replicated state
 // (roster.View) or the record of the node's clock (clock.History) changes. Looking up the bucket with table.Shard.Get invalidates
 // it too. The one exception is a peer's gossip, which adjusts the cache and keeps it valid (see mergeUpdate).
 //
@@ -49,7 +49,7 @@ func (ws *Windows) SaveHeadroom(
 		available = min(available, minor)
 	}
 	b.Headroom = table.Headroom{
-		View: v, History: history, From: t.Millis, To: min(g.End(n), history.HighWater+1), Subwindow: n,
+		View: v, History: history, From: t.Millis, To: min(ws.whenExpired(v, b, n, rule.Unit), history.HighWater+1), Subwindow: n,
 		Available: min(available/rule.Unit, verdict.Remaining), Remaining: verdict.Remaining, ResetAt: verdict.ResetAtMillis,
 		Spare: rule.TicketOf(c).Spare, DirtyKind: uint8(kind), Minor: minor >= 0,
 	}
@@ -85,6 +85,10 @@ func (ws *Windows) TakeHeadroom(
 		win := b.Find(headroom.Subwindow)
 		win.Used += c.Cost * rule.Unit
 		ws.Persist(b, win)
+		ws.stamp(b, c, win.N, t)
+		if g := b.Grid(); g.Tail > 0 {
+			headroom.ResetAt = rule.TicketOf(c).Millis + g.Length()
+		}
 		if !headroom.Minor || !sh.Crowded() {
 			sh.MarkDirtyAs(b, int(headroom.DirtyKind))
 		}
@@ -114,8 +118,12 @@ func (ws *Windows) mergeUpdate(
 		ws.mergePeer(b, peer, h, m, t)
 		return
 	}
-	before, _, _ := EnsurePeer(b, peer).SumWindow(b.Grid(), headroom.Subwindow)
-	after, _, _ := ws.mergePeer(b, peer, h, m, t).SumWindow(b.Grid(), headroom.Subwindow)
+	before := ws.peerUsed(b, EnsurePeer(b, peer), headroom.Subwindow)
+	after := ws.peerUsed(b, ws.mergePeer(b, peer, h, m, t), headroom.Subwindow)
+	if ws.moment(b, headroom.Subwindow) >= headroom.To {
+		return // units have expired that headroom.Remaining still counts
+	}
+	headroom.To = min(headroom.To, ws.whenExpired(headroom.View, b, headroom.Subwindow, rule.Unit))
 	headroom.Remaining = max(headroom.Remaining-(after-before)/rule.Unit, 0)
 	headroom.Available = min(headroom.Available, headroom.Remaining)
 	b.Headroom = headroom

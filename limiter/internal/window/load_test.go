@@ -19,7 +19,7 @@ func TestRecords_OfWholeWindowsCountOn(t *testing.T) {
 			w.Used = used
 			w.Slot = n.Led.Records.Claim(b, w)
 		}
-		for _, step := range []struct{ minutes, want int }{{0, 2}, {40, 0}, {2, 5}, {17, 0}, {2, 5}} {
+		for _, step := range []struct{ minutes, want int }{{0, 2}, {44, 0}, {2, 5}, {17, 0}, {2, 5}} {
 			s.Kill(n)
 			s.Start(n, how)
 			s.Advance(int64(step.minutes) * 60_000)

@@ -55,29 +55,6 @@ func (ws *Windows) exceedsLowered(
 	return used+cost > limit*rule.Unit
 }
 
-// loweredRetryMillis returns when so much of the cluster's usage has left the window that cost milliunits fit into a lowered
-// limit. The result is in Unix milliseconds, or 0 if they fit in subwindow n.
-func (ws *Windows) loweredRetryMillis(
-	sh *table.Shard, v *roster.View, b *table.Bucket, s *spendable, n, limit, cost int64,
-) int64 {
-	if !ws.exceedsLowered(sh, v, b, s, n, limit, cost) {
-		return 0
-	}
-	return ws.usageRetryMillis(sh, v, b, n, limit, cost)
-}
-
-// usageRetryMillis returns when so much of the cluster's usage has left the window that cost milliunits fit into the limit, in Unix
-// milliseconds. They must not fit in subwindow n.
-func (ws *Windows) usageRetryMillis(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit, cost int64) int64 {
-	g := b.Grid()
-	for last := g.Last(n); n < last; n++ {
-		if _, used := ws.usedInWindow(sh, v, b, n+1); used+cost <= limit*rule.Unit {
-			break
-		}
-	}
-	return g.End(n)
-}
-
 // needsRecheck reports whether the peer k has reported usage in the window that ends with subwindow n, and should be asked for a
 // fresh report.
 func (ws *Windows) needsRecheck(b *table.Bucket, k *table.PeerState, n int64, t rule.Instant) bool {

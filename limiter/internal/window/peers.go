@@ -85,6 +85,7 @@ func (ws *Windows) mergeReport(g rule.Grid, k *table.PeerState, h wire.Header, m
 			if used := k.Subwindows[age-shift].Used; used > m.Subwindows[age].Used {
 				m.Set(age, used, m.Subwindows[age].Net)
 				m.Inexact |= 1 << age
+				m.Newest = 0 // the hint does not cover these units
 			}
 		}
 	}
@@ -103,9 +104,14 @@ func (ws *Windows) mergeReport(g rule.Grid, k *table.PeerState, h wire.Header, m
 func (ws *Windows) ownCounts(c *wire.Counters, sh *table.Shard, v *roster.View, b *table.Bucket, n int64) {
 	g := b.Grid()
 	c.N = n
+	tl := ws.tailOf(b, n)
 	for i := len(b.Subwindows) - 1; i >= 0 && b.Subwindows[i].N >= n-g.Subwindows; i-- {
 		if w := &b.Subwindows[i]; w.N <= n {
-			c.Set(n-w.N, w.Used, w.Net())
+			used, net := w.Used, w.Net()
+			if w == tl.Subwindow {
+				used, net = used-tl.expired, net-tl.relief
+			}
+			c.Set(n-w.N, used, net)
 			c.Inexact |= uint32(rule.Bit(w.Inexact)) << (n - w.N)
 		}
 	}
@@ -121,9 +127,9 @@ func (ws *Windows) ownCounts(c *wire.Counters, sh *table.Shard, v *roster.View, 
 		// These counts include usage from a removed node or from before a reset, so tell the peers' auditors to skip them. An
 		// auditor may still have the removed node's last report, and would count its units twice.
 		c.Inexact = wire.AllInexact
-		clear(c.Subwindows[:g.Subwindows])
-		for i := range g.Subwindows {
-			c.Set(g.Subwindows-1-i, s.used[i], s.net[i])
+		clear(c.Subwindows[:g.Reach()])
+		for i := range g.Reach() {
+			c.Set(g.Reach()-1-i, s.used[i], s.net[i])
 		}
 	}
 }
@@ -134,6 +140,7 @@ func (ws *Windows) ownCounters(
 ) {
 	s := ws.evaluate(sh, v, b, n, limit, t)
 	ws.ownCounts(c, sh, v, b, n)
+	ws.addHints(c, b)
 	c.Limit = limit
 	c.Base = s.base
 	c.Wait = uint8(s.wait)
@@ -179,7 +186,7 @@ func PeerShareOf(
 		// The roster has changed in this window, so the peer keeps to the smaller of its two shares.
 		before := v.Governing(g.Begin(g.First(n)))
 		o.Base = min(o.full, before.Holding(low, before.Position(r.Peers[pos]), limit)*rule.Unit)
-		o.wait = g.At(r.From-1) + g.Subwindows - n
+		o.wait = g.At(r.From-1) + g.Reach() - n
 	}
 	return o
 }
@@ -216,6 +223,9 @@ func (ws *Windows) peerSpare(
 		return 0
 	}
 	o := PeerShareOf(v, b, r, pos, k, n, limit)
+	if k != nil {
+		o.Base += ws.peerRelief(b, k, n)
+	}
 	return o.spare(b.Grid(), k, n)
 }
 
@@ -270,6 +280,7 @@ func (ws *Windows) usedInWindow(sh *table.Shard, v *roster.View, b *table.Bucket
 				own += b.Subwindows[i].Used
 			}
 		}
+		own -= ws.tailOf(b, n).expired
 	} else {
 		var c wire.Counters
 		ws.ownCounts(&c, sh, v, b, n)
@@ -278,8 +289,7 @@ func (ws *Windows) usedInWindow(sh *table.Shard, v *roster.View, b *table.Bucket
 	all = own
 	for i := range b.Peers {
 		if k := &b.Peers[i]; !slices.Contains(v.Leavers, k.Peer) { // skip removed nodes; their heirs report their usage
-			used, _, _ := k.SumWindow(g, n)
-			all = min(all+used, table.MaxSum)
+			all = min(all+ws.peerUsed(b, k, n), table.MaxSum)
 		}
 	}
 	return own, all
@@ -293,7 +303,7 @@ func (ws *Windows) Remaining(sh *table.Shard, v *roster.View, b *table.Bucket, n
 
 // Forecast holds the milliunits that will be free if nothing more is spent. Index 0 is the current subwindow, and the other
 // indexes are the following subwindows.
-type Forecast [rule.SlidingSubwindows]int64
+type Forecast [rule.MaxReach]int64
 
 // add adds one node's free milliunits to f, a forecast that starts at subwindow n. The parameter o is the node's share. The
 // parameter c holds the node's counters, and may be nil. Units that the node has borrowed but not used count as free, because it
@@ -301,7 +311,7 @@ type Forecast [rule.SlidingSubwindows]int64
 func (f *Forecast) add(g rule.Grid, n int64, o peerShare, c *wire.Counters) {
 	// The loop goes back in time, so each step adds one older subwindow to those that still count at index i.
 	var held, unusedLoans int64
-	for i := g.Subwindows - 1; i >= 0; i-- {
+	for i := g.Reach() - 1; i >= 0; i-- {
 		if c != nil {
 			if age := c.N - g.First(n+i); age >= 0 && age < int64(c.Ages) {
 				held += max(c.Subwindows[age].Net, 0)
@@ -320,7 +330,7 @@ func (f *Forecast) add(g rule.Grid, n int64, o peerShare, c *wire.Counters) {
 // time, and the result is never earlier. The parameter n is the subwindow that contains ms. The forecast must start there.
 func (f *Forecast) When(g rule.Grid, n, cost, ms int64) int64 {
 	i := int64(0)
-	for i < g.Subwindows && f[i] < cost {
+	for i < g.Reach() && f[i] < cost {
 		i++
 	}
 	return max(g.End(n+i-1), ms)

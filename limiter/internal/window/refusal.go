@@ -41,12 +41,36 @@ func (ws *Windows) refusal(
 	if why.Passing() {
 		return why, t.Millis + 1
 	}
-	at = max(f.When(g, n, cost, t.Millis), t.Millis+1)
+	at = f.When(g, n, cost, t.Millis)
 	if left < c.Cost {
-		// The forecast can be too early: under a lowered limit, or if a donor's last report still shows the units that it has lent.
-		at = max(at, ws.usageRetryMillis(sh, v, b, n, limit, cost))
+		at = ws.retryMillis(sh, v, b, n, limit, cost, at)
 	}
-	return why, at
+	return why, max(at, t.Millis+1)
+}
+
+// retryMillis returns when cost milliunits can pass, in Unix milliseconds. The cluster's usage must leave no room for them in
+// subwindow n. The parameter forecast is that time according to [Forecast.When].
+//
+// The forecast can be too early: under a lowered limit, or if a donor's last report still shows the units that it has lent. And it
+// names only the end of a subwindow, although the units of a tail expire one by one.
+func (ws *Windows) retryMillis(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit, cost, forecast int64) int64 {
+	g, room := b.Grid(), limit*rule.Unit-cost
+	_, used := ws.usedInWindow(sh, v, b, n)
+	for last := g.Last(n); n < last; n++ {
+		_, next := ws.usedInWindow(sh, v, b, n+1)
+		ofPeers, _ := ws.peersExpired(v, b, n+1, ws.moment(b, n+1))
+		if next+ofPeers+ws.tailOf(b, n+1).expired <= room { // without the units that expire in the first moment of n+1
+			break
+		}
+		used = next
+	}
+	switch {
+	case room < 0: // the cost never passes, so name the end of the window
+		return g.FreeAt(sh.MaxMillis, g.First(n))
+	case forecast > g.End(n):
+		return forecast
+	}
+	return ws.whenExpired(v, b, n, used-room)
 }
 
 // blameLostLoan reports whether the units that c needs in subwindow n seem to have been lent to a process that has ended. The nodes'

@@ -7,13 +7,13 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// The share rule. Time is divided into subwindows (see rule.Grid). A fixed window is one subwindow. A sliding window is any 16
-// consecutive subwindows. In every window, each node obeys this rule, where Σ adds up the window's subwindows:
+// The share rule. Time is divided into subwindows (see rule.Grid). A fixed window is one subwindow. A sliding window reaches into 17
+// consecutive subwindows, or into 16 until it is strict. In every window, each node obeys this rule, where Σ adds up the window's subwindows:
 //
 //	Σ max(0, used + given − received) ≤ the node's share under the roster of the window's first subwindow
 //
 // Summed over all nodes, the transfers cancel out, and the shares add up to the limit. So no window admits more than the limit.
-// The 16 subwindows last exactly one window length, so a client that stays within its limit never overfills them.
+// The units that are a window old are left out of the sum (see tail.go), so a client that stays within its limit is not refused.
 //
 // The max(0, …) ties a loan to its subwindow. If a node borrows 5 units in a subwindow and uses 3, that subwindow counts as 0,
 // not as −2. So the 2 unused units cannot be spent in other subwindows.
@@ -97,7 +97,7 @@ func (ws *Windows) evaluate(
 	// Several sliding windows contain subwindow n, but it is enough to check the one that ends with n. The later ones have the
 	// same roster, and so the same share. They hold no more usage, because no subwindow after n has counters.
 	s := spendable{base: ownShare(b, r, limit)}
-	free := s.base
+	free := s.base + ws.tailOf(b, n).relief
 	for i := len(b.Subwindows) - 1; i >= 0 && b.Subwindows[i].N >= g.First(n); i-- {
 		if w := &b.Subwindows[i]; w.N == n {
 			s.available = -w.Net()
@@ -131,28 +131,28 @@ func (ws *Windows) evaluateAll(sh *table.Shard, v *roster.View, b *table.Bucket,
 	ws.collectUsage(&usage, sh, v, b, n)
 	free := ws.freeByWindow(&usage, v, b, limit)
 	least := free[0]
-	for i := int64(1); i < g.Subwindows; i++ {
+	for i := int64(1); i < g.Reach(); i++ {
 		least = min(least, free[i])
 		if a := g.First(n) + i; v.IndexAt(g.Begin(a)) != v.IndexAt(g.Begin(a-1)) {
 			s.wait = i // in i subwindows, the window that ends then begins under the new roster
 		}
 	}
-	s.available = max(least, 0) - usage.net[g.Subwindows-1] // that is the net of subwindow n
+	s.available = max(least, 0) - usage.net[g.Reach()-1] // that is the net of subwindow n
 	s.overdrawn = least < 0
 	// The base is the share before spending, so add back what the earlier subwindows have taken.
-	for _, net := range usage.net[:g.Subwindows-1] {
+	for _, net := range usage.net[:g.Reach()-1] {
 		least += max(net, 0)
 	}
 	s.base = max(least, 0)
 	return s
 }
 
-// usageBySubwindow holds all usage that counts against this node's share, in milliunits. It covers one subwindow and up to 15 on
-// either side. For subwindow 20 of a sliding window, these are subwindows 5 to 35.
+// usageBySubwindow holds all usage that counts against this node's share, in milliunits. It covers one subwindow and up to 16 on
+// either side. For subwindow 20 of a sliding window, these are subwindows 4 to 36.
 type usageBySubwindow struct {
-	first int64                               // the number of the subwindow at index 0
-	used  [2*rule.SlidingSubwindows - 1]int64 // what was admitted in each subwindow
-	net   [2*rule.SlidingSubwindows - 1]int64 // used + given − received in each subwindow
+	first int64                      // the number of the subwindow at index 0
+	used  [2*rule.MaxReach - 1]int64 // what was admitted in each subwindow
+	net   [2*rule.MaxReach - 1]int64 // used + given − received in each subwindow
 	// foreign is true if some of the usage comes from a removed node, or was counted under another ID because of a reset.
 	foreign bool
 }
@@ -175,38 +175,47 @@ func (ws *Windows) collectUsage(s *usageBySubwindow, sh *table.Shard, v *roster.
 	}
 	addInheritedUsage(ws.Table, s, v, b, n)
 	ws.addOtherID(s, sh, v, b, n)
+	tl := ws.tailOf(b, n)
+	s.used[0] -= tl.expired
+	s.net[0] -= max(min(tl.relief, s.net[0]), 0)
 }
 
-// freeByWindow returns the milliunits that may still be spent in the middle subwindow of s. For example, if s covers subwindows 5
-// to 35, that is subwindow 20. The result has one element for each window that contains it: 5 to 20, 6 to 21, and so on. A grant
+// freeByWindow returns the milliunits that may still be spent in the middle subwindow of s. For example, if s covers subwindows 4
+// to 36, that is subwindow 20. The result has one element for each window that contains it: 4 to 20, 5 to 21, and so on. A grant
 // is a transfer of unspent units from a node whose share has shrunk. Each element is
 //
 //	share + grants received after a roster change − Σ max(0, used + given − received) over the other subwindows
 func (ws *Windows) freeByWindow(
 	s *usageBySubwindow, v *roster.View, b *table.Bucket, limit int64,
-) (free [rule.SlidingSubwindows]int64) {
+) (free [rule.MaxReach]int64) {
 	g := b.Grid()
 	n := g.Last(s.first)
 	var load, share int64
 	var shareRoster *roster.Version
-	for _, net := range s.net[:g.Subwindows-1] {
+	for _, net := range s.net[:g.Reach()-1] {
 		load += max(net, 0)
 	}
-	for i := range g.Subwindows {
+	for i := range g.Reach() {
 		// Each window has the roster of its first subwindow. Otherwise a node whose share has grown could spend the
 		// growth in a window in which another node has already spent it.
 		r := v.Governing(g.Begin(s.first + i))
 		if !ws.Disabled.Keeps(rule.ShareOfEachWindow) {
 			r = v.Governing(g.Begin(n))
 		}
+		if !ws.DisabledStrict.Keeps(rule.RosterOfTail) {
+			r = v.Governing(g.Begin(min(s.first+i+g.Tail, n)))
+		}
 		if r != shareRoster {
 			shareRoster = r
 			share = ownShare(b, r, limit) + inheritedShare(ws.Table, v, r, b, n, limit)
 		}
 		if i > 0 { // the window slides: one subwindow enters it, and one leaves
-			load += max(s.net[g.Subwindows-1+i], 0) - max(s.net[i-1], 0)
+			load += max(s.net[g.Reach()-1+i], 0) - max(s.net[i-1], 0)
 		}
 		free[i] = share - load
+		if i > 0 && !ws.DisabledStrict.Keeps(rule.RelievePresentOnly) {
+			free[i] += tailAt(b, n+i, g.End(n+i)-1).relief
+		}
 	}
 	for i := range b.Subwindows {
 		w := &b.Subwindows[i]

@@ -157,7 +157,7 @@ func (ws *Windows) passOnStranded(
 	} else {
 		ws.collectUsage(&s, sh, v, b, n)
 	}
-	for i, net := range s.net[:g.Subwindows-1] {
+	for i, net := range s.net[:g.Reach()-1] {
 		// A negative net is an unused loan. It stays here while a request still waits in that subwindow.
 		if j := s.first + int64(i); net < 0 && !b.Awaits(j) {
 			ws.returnRest(sh, b, j, rule.FloorToUnit(-net), search, t, out)
@@ -221,14 +221,15 @@ func (ws *Windows) mayHaveEnded(peer uint16, t rule.Instant) bool {
 	return rosters[len(rosters)-1].Self >= 0 && ws.Peers.At(peer).Unheard(t.Mono)
 }
 
-// owed returns the milliunits that the peer has lent to this node in subwindow w, minus those that went back to the peer.
+// owed returns the milliunits that the peer has lent to this node in subwindow w, minus those that went back to the peer
+// or were released to it.
 func owed(w *table.Subwindow, peer uint16) (sum int64) {
 	for _, c := range w.Transfers {
 		switch {
-		case c.Peer != peer || c.Kind != table.TransferLoan:
+		case c.Peer != peer || c.Kind == wire.TransferGrant:
 		case c.Out:
 			sum -= c.Value
-		default:
+		case c.Kind == table.TransferLoan:
 			sum += c.Value
 		}
 	}
@@ -257,7 +258,7 @@ func (ws *Windows) grant(
 	// The grant is debited in all windows that begin under the old roster, so it must fit into the fullest of them.
 	// The node keeps what it has taken in subwindow n, or what the new roster lets it take there.
 	freeBefore := slices.Min(free[:change-s.first])
-	keep := max(free[change-s.first], s.net[g.Subwindows-1], 0)
+	keep := max(free[change-s.first], s.net[g.Reach()-1], 0)
 	spare := rule.FloorToUnit(freeBefore - keep)
 	if spare <= 0 {
 		return
@@ -424,8 +425,8 @@ func (ws *Windows) sendTransfers(
 	})
 }
 
-// onTransfers credits units that a peer sent without being asked: returned loans, grants after a roster change, and loans that
-// were sent again.
+// onTransfers credits units that a peer sent without being asked: returned loans, grants after a roster change, releases, and
+// loans that were sent again.
 func (ws *Windows) onTransfers(t rule.Instant, from uint16, h wire.Header, m *wire.TransferMessage) {
 	sh := &ws.Shards[rule.ShardOf(&m.ID)]
 	sh.Mu.Lock()
@@ -451,6 +452,10 @@ func (ws *Windows) onTransfers(t rule.Instant, from uint16, h wire.Header, m *wi
 			continue
 		}
 		x.Peer, x.Inc = from, h.Inc // the packet names the receiver, but this node's counter names the sender
+		if x.Kind == wire.TransferRelease {
+			ws.creditRelease(sh, b, x)
+			continue
+		}
 		if x.Kind == wire.TransferGrant && b.RecordsGrants() {
 			x.Inc = 0 // the sender's total outlasts its restarts, so its next process must not be credited for it again
 		}

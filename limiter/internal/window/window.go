@@ -2,7 +2,8 @@
 // spendable.go and borrow.go.
 //
 // The guarantees:
-//   - No fixed window, and no 16 consecutive subwindows of a sliding one, admit more than the limit in the whole cluster.
+//   - No fixed window, and no span of a sliding window's length, admits more than the limit in the whole cluster (see tail.go).
+//     Until rule.State.Strict is true, a sliding window keeps its limit only in 16 consecutive subwindows.
 //   - A donor debits itself before it replies. A lost, repeated or late packet therefore never creates a unit.
 //   - On a connected cluster, a client that stays within its limit is not refused.
 //
@@ -56,6 +57,7 @@ func (ws *Windows) Try(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule
 		return rule.Undecided
 	}
 	SetLimit(b, c.Rule.Limit)
+	b.Stamps.Merge(g, t.Millis-g.Length())
 	ws.recoverLost(sh, v, b, n, c.Rule.Limit, t)
 	s := ws.evaluate(sh, v, b, n, c.Rule.Limit, t)
 	if s.undecided {
@@ -97,6 +99,7 @@ func (ws *Windows) Commit(
 ) {
 	win := b.Find(rule.TicketOf(c).Charged - 1)
 	ws.Persist(b, win)
+	ws.stamp(b, c, win.N, t)
 	if !sh.Crowded() || b.MinorMargin(win) < 0 { // a crowded shard gossips no minor usage
 		sh.MarkDirty(b, c.Rule.Limit, win)
 	}
@@ -104,10 +107,13 @@ func (ws *Windows) Commit(
 }
 
 // Refund returns c's cost to the subwindow in which it was charged. It reports false if that subwindow no longer holds the
-// cost.
+// cost, or takes no refund.
 func (ws *Windows) Refund(sh *table.Shard, b *table.Bucket, c *rule.Charge) bool {
 	win := b.Find(rule.TicketOf(c).Charged - 1)
 	if win == nil || win.Used < c.Cost*rule.Unit {
+		return false
+	}
+	if ok := ws.unstamp(b, win, c); !ok {
 		return false
 	}
 	win.Used -= c.Cost * rule.Unit
@@ -125,10 +131,10 @@ func (ws *Windows) Refund(sh *table.Shard, b *table.Bucket, c *rule.Charge) bool
 func (ws *Windows) Report(
 	v *roster.View, c *rule.Charge, verdict *rule.Verdict, t rule.Instant, counted, last bool,
 ) (why rule.Reason) {
-	g := rule.GridOf(&c.Rule)
+	g := v.State.Grid(&c.Rule)
 	n := g.At(t.Millis)
-	at := g.End(g.Last(n))
 	sh, b := ws.BucketOf(c)
+	at := g.FreeAt(sh.MaxMillis, n)
 	switch {
 	case verdict.Outcome == rule.Undecided:
 		rule.SetReset(verdict, at)
@@ -154,7 +160,11 @@ func (ws *Windows) Report(
 	}
 	rule.SetReset(verdict, at)
 	if verdict.Outcome == rule.Refused {
-		verdict.RetryAfter = rule.CeilDiv(at-t.Millis, 1000)
+		from := t.Millis
+		if g.Tail > 0 {
+			from = g.Clamp(sh.MaxMillis, n) // stamps can be later than the request's arrival
+		}
+		verdict.RetryAfter = max(rule.CeilDiv(at-from, 1000), 1)
 	}
 	return why
 }

@@ -6,10 +6,8 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// SentSubwindows is the number of subwindows that a gossip update covers: one more than a sliding window has. The extra one
-// serves a receiver whose clock is behind. For example, a sender in subwindow 20 counts 5 to 20, but a receiver still in
-// subwindow 19 needs 4 to 19.
-const SentSubwindows = rule.SlidingSubwindows + 1
+// SentSubwindows is the number of subwindows that a gossip update covers: a sliding window and its tail.
+const SentSubwindows = rule.MaxReach
 
 // Counters is a node's report about its own use of one bucket. Peers use the report to choose whom to ask for a loan, to compute
 // the remaining units, and to see when asking is pointless. The report never gives a right to spend.
@@ -26,8 +24,12 @@ type Counters struct {
 	Inexact uint32
 	// Ages is the number of leading elements of Subwindows that are in use. The remaining elements are zero.
 	Ages int
-	// Subwindows[i] holds the counts of subwindow N−i, in milliunits. Net is used + given − received.
+	// Subwindows[i] holds the counts of subwindow N−i, in milliunits. Net is used + given − received. The counts of a tail
+	// leave out what has expired.
 	Subwindows [SentSubwindows]struct{ Used, Net int64 }
+	// Oldest and Newest are hints: the times of the node's oldest admission that still counts, and of its newest. Each is in
+	// milliseconds since the start of the tail, plus 1, or 0 if it is unknown. Only a strict sliding window has hints.
+	Oldest, Newest int64
 }
 
 // AllInexact has one bit set for each subwindow of a gossip update. In Counters.Inexact, it makes the auditor skip them all.
@@ -50,7 +52,7 @@ func (c *Counters) Set(age, used, net int64) {
 //   - "load" is the sum of the nets of the window's subwindows before n. A negative net counts as 0.
 //   - "net" is the net of subwindow n itself.
 func (c *Counters) SumWindow(g rule.Grid, n int64) (used, load, net int64) {
-	for age := max(c.N-n, 0); age < min(c.N-n+g.Subwindows, int64(c.Ages)); age++ {
+	for age := max(c.N-n, 0); age < min(c.N-n+g.Reach(), int64(c.Ages)); age++ {
 		p := &c.Subwindows[age]
 		used += p.Used
 		if c.N-age == n {
@@ -80,6 +82,13 @@ type TransferKind uint8
 // TransferGrant marks a transfer of unspent units after a roster change. The donor's share has shrunk, and the receiver's share
 // has grown. See stranded.go in package window.
 const TransferGrant TransferKind = 1
+
+// TransferRelease marks borrowed units that were spent a window ago, so that they no longer count against the lender. See tail.go in
+// package window.
+const TransferRelease TransferKind = 2
+
+// IsGivenRelease reports whether c counts releases from this node to a peer.
+func (c TransferCounter) IsGivenRelease() bool { return c.Kind == TransferRelease && c.Out }
 
 // DenseWidth returns how many bits the largest of c's counts of used units needs. Idle buckets can store each of these counts in
 // that many bits (see packed_dense.go in package table). The result is 0 if that encoding cannot hold c or would save no space.

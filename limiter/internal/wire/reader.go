@@ -136,7 +136,7 @@ func (r *Reader) Counts(c *Counters) {
 	c.Base = r.Bounded(maxCount) * rule.Unit
 	c.Lost = flags&countsLost != 0
 	if flags&countsWait != 0 {
-		c.Wait = uint8(r.Bounded(2 * rule.SlidingSubwindows))
+		c.Wait = uint8(r.Bounded(2*rule.MaxReach - 1))
 	}
 	if flags&countsInexact != 0 {
 		c.Inexact = uint32(r.Bounded(AllInexact))
@@ -157,6 +157,13 @@ func (r *Reader) Counts(c *Counters) {
 		used := c.Subwindows[age].Used
 		c.Set(age, used, used+r.signed(maxCount)*rule.Unit)
 	}
+	if flags&countsHints != 0 {
+		c.Oldest = r.Bounded(maxHint)
+		later := r.Bounded(maxHint)
+		if later > 0 {
+			c.Newest = c.Oldest + later - 1
+		}
+	}
 }
 
 // SkipCounts skips the output of [AppendCounts], and checks no value.
@@ -170,6 +177,9 @@ func (r *Reader) SkipCounts() {
 	r.SkipVarints(bits.OnesCount64(used))
 	if flags&countsLoans != 0 {
 		r.SkipVarints(bits.OnesCount64(r.Uvarint()))
+	}
+	if flags&countsHints != 0 {
+		r.SkipVarints(2)
 	}
 }
 
@@ -198,13 +208,16 @@ func (r *Reader) Transfers() TransferMessage {
 	m := TransferMessage{Receiver: r.Fixed64(), BucketName: r.Bucket()}
 	m.Limit = r.Bounded(rule.MaxLimit)
 	m.Inexact = r.Bounded(1) == 1
-	most := rule.GridOf(&m.Rule).Subwindows - 1
+	g := rule.GridOf(&m.Rule).WithTail(true) // the sender may know of a higher level than this node
+	most := g.Reach() - 1
 	for range r.Bounded(MaxTransfers) {
 		x := Transfer{N: m.N + r.Bounded(most)}
-		x.After = uint8(r.Bounded(most))
+		x.After = uint8(r.Bounded(g.Tail * afterRelease))
 		x.Inc = r.Uvarint()
 		x.Value = r.Bounded(rule.MaxWireUnit)
-		if x.After != 0 {
+		if x.After == afterRelease {
+			x.Kind, x.After = TransferRelease, 0
+		} else if x.After != 0 {
 			x.Kind = TransferGrant
 		}
 		m.Transfers = append(m.Transfers, x)
@@ -218,10 +231,14 @@ func (r *Reader) Ask() AskMessage {
 	m.Limit = r.Bounded(rule.MaxLimit)
 	m.Want = r.Bounded(rule.MaxWireUnit)
 	m.Extra = r.Bounded(rule.MaxWireUnit)
-	m.Search = r.Bounded(1) == 1
+	flags := r.Bounded(askFlags)
+	m.Search = flags&askSearch != 0
 	m.KnownInc = r.Uvarint()
 	m.Known = r.Bounded(rule.MaxWireUnit)
 	r.Counters(&m.Counters, m.N)
+	if flags&askReleases != 0 {
+		m.Released = r.Bounded(rule.MaxWireUnit)
+	}
 	return m
 }
 

@@ -24,14 +24,16 @@ import (
 //	bucket     name · algorithm (1) · subwindow number (zigzag)
 //	counters   limit · counts
 //	counts     flags (1) · base · wait (1) · set of inexact subwindows · set of used subwindows · used amount of each ·
-//	           set of subwindows with transfers · net minus used of each (zigzag)
+//	           set of subwindows with transfers · net minus used of each (zigzag) ·
+//	           oldest hint · newest hint minus the oldest plus 1, or 0
 //
-//	ask        header · receiver's node hash (8) · bucket · limit · wanted amount · extra amount · 1 for a search (1) ·
-//	           receiver's last known incarnation, or 0 · last known value of the transfer counter · counters
+//	ask        header · receiver's node hash (8) · bucket · limit · wanted amount · extra amount · flags (1) ·
+//	           receiver's last known incarnation, or 0 · last known value of the transfer counter · counters ·
+//	           with askReleases: the released total
 //	answer     header · receiver's node hash (8) · bucket · asker's incarnation · ask's sequence number · flags (1) ·
 //	           value of the transfer counter · counters' subwindow minus the bucket's subwindow · counters
 //	transfers  header · receiver's node hash (8) · bucket · limit · 1 if inexact (1) · number of transfers · each transfer
-//	transfer   its subwindow minus the bucket's subwindow · a grant's delay in subwindows, or 0 for a loan ·
+//	transfer   its subwindow minus the bucket's subwindow · a grant's delay in subwindows, 0 for a loan, or afterRelease ·
 //	           receiver's incarnation · value of the transfer counter
 //	updates    header · number of entries (1) · bucket and counters of each entry
 //	relay      header · 1 if the receiver should forward the packet, otherwise 0 (1) · number of groups (1) · each group
@@ -42,7 +44,7 @@ import (
 // flags say which of the fields after "base" are present. A set has one bit for each subwindow, and the lowest bit stands for the
 // newest subwindow. Limits and the amounts in "counts" are in units. All other amounts are in milliunits. If a packet does not
 // decode exactly to its last byte, the receiver drops the whole packet and counts it as malformed. Releases below feature level 5
-// drop a packet that names a tenant.
+// drop a packet that names a tenant. Those below level 16 drop one with hints, a release, or a transfer in a tail.
 //
 // The limiter trusts every sender that the transport lets in. A member could, for example, claim transfers that it never debited.
 // The transport must therefore authenticate members and encrypt packets.
@@ -70,8 +72,19 @@ const (
 	countsInexact = 1 << 2   // The set of subwindows that the auditor must skip is present.
 	countsLoans   = 1 << 3   // The set of subwindows with transfers is present.
 	countsNewest  = 1 << 5   // Only the newest subwindow has usage, so the set of subwindows with usage is left out.
-	countsFlags   = 1<<6 - 1 // This is the highest valid value of the byte.
+	countsHints   = 1 << 6   // The hints are present.
+	countsFlags   = 1<<7 - 1 // This is the highest valid value of the byte.
 )
+
+// These are the flags of an encoded ask.
+const (
+	askSearch   = 1 << 0
+	askReleases = 1 << 1
+	askFlags    = 1<<2 - 1 // This is the highest valid value of the byte.
+)
+
+// afterRelease marks an encoded transfer as a release. It stands in the place of a grant's delay, and is above every delay.
+const afterRelease = rule.MaxReach
 
 const (
 	// HeaderLen is the size of an encoded [Header] in bytes.
@@ -89,6 +102,8 @@ const (
 
 	// maxCount is the highest count, in units, that a packet can carry. The encoder lowers higher counts to this value.
 	maxCount = 4 * rule.MaxLimit
+	// maxHint bounds a hint. It is more than any window in milliseconds.
+	maxHint = int64(1) << 40
 	// maxReading is the highest reading of a monotonic clock, in nanoseconds, that a packet can carry.
 	maxReading = int64(1) << 61
 )
@@ -128,6 +143,8 @@ type AskMessage struct {
 	// field Want asks for.
 	Known    int64
 	Counters Counters // the asker's own counters
+	// Released is the total, in milliunits, that the asker has released to the process KnownInc in the tail of this subwindow.
+	Released int64
 }
 
 // AnswerMessage is a donor's answer to an [AskMessage].
@@ -209,6 +226,7 @@ func AppendCounts(b []byte, c *Counters) []byte {
 		rule.Bit(c.Lost)*countsLost |
 		rule.Bit(c.Inexact != 0)*countsInexact |
 		rule.Bit(loans != 0)*countsLoans |
+		rule.Bit(c.Oldest != 0)*countsHints |
 		rule.Bit(inUse == 1)*countsNewest
 	b = append(b, flags)
 	b = binary.AppendUvarint(b, uint64(min(c.Base/rule.Unit, maxCount)))
@@ -233,6 +251,10 @@ func AppendCounts(b []byte, c *Counters) []byte {
 		netMinusUsed := rule.CeilUnits(p.Net) - p.Used/rule.Unit
 		b = binary.AppendVarint(b, min(max(netMinusUsed, -maxCount), maxCount))
 	}
+	if c.Oldest != 0 {
+		b = binary.AppendUvarint(b, uint64(c.Oldest))
+		b = binary.AppendUvarint(b, uint64(max(c.Newest-c.Oldest+1, 0)))
+	}
 	return b
 }
 
@@ -244,6 +266,9 @@ func AppendTransfers(b []byte, h Header, m *TransferMessage) []byte {
 	b = binary.AppendUvarint(b, uint64(m.Limit))
 	b = append(b, rule.Bit(m.Inexact), byte(len(m.Transfers)))
 	for _, x := range m.Transfers {
+		if x.Kind == TransferRelease {
+			x.After = afterRelease
+		}
 		b = append(b, byte(x.N-m.N), x.After)
 		b = binary.AppendUvarint(b, x.Inc)
 		b = binary.AppendUvarint(b, uint64(x.Value))
@@ -258,10 +283,14 @@ func AppendAsk(b []byte, h Header, m *AskMessage) []byte {
 	b = AppendBucket(b, &m.BucketName)
 	b = binary.AppendUvarint(b, uint64(m.Limit))
 	b = binary.AppendUvarint(b, uint64(m.Want))
-	b = append(binary.AppendUvarint(b, uint64(m.Extra)), rule.Bit(m.Search))
+	b = append(binary.AppendUvarint(b, uint64(m.Extra)), rule.Bit(m.Search)*askSearch|rule.Bit(m.Released != 0)*askReleases)
 	b = binary.AppendUvarint(b, m.KnownInc)
 	b = binary.AppendUvarint(b, uint64(m.Known))
-	return AppendCounters(b, &m.Counters)
+	b = AppendCounters(b, &m.Counters)
+	if m.Released != 0 {
+		b = binary.AppendUvarint(b, uint64(m.Released))
+	}
+	return b
 }
 
 // AppendAnswer appends a whole packet of type TypeAnswer to b.

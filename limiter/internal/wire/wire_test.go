@@ -3,6 +3,8 @@ package wire_test
 import (
 	"bytes"
 	"encoding/hex"
+	"slices"
+	"strings"
 	"testing"
 
 	"sluice/limiter/internal/rule"
@@ -55,9 +57,44 @@ func TestWire_Golden(t *testing.T) {
 	}
 }
 
+// strictPackets returns an ask and transfers from node "a" to node "b", with all that level 16 has added.
+func strictPackets() (ask wire.AskMessage, transfers wire.TransferMessage, packets [][]byte) {
+	ask = wire.AskMessage{Receiver: rule.NodeHash("b"), BucketName: sim.SampleName(), Search: true, Counters: sim.SampleCounters(), Released: 2000}
+	ask.Counters.Oldest, ask.Counters.Newest = 5, 300
+	transfers = wire.TransferMessage{Receiver: ask.Receiver, BucketName: ask.BucketName, Transfers: []wire.Transfer{
+		{N: ask.N, TransferCounter: wire.TransferCounter{Kind: wire.TransferRelease, Inc: 1, Value: 1000}},
+		{N: ask.N + 16, TransferCounter: wire.TransferCounter{Kind: wire.TransferGrant, After: 16, Inc: 1, Value: 1000}},
+	}}
+	header := func(kind uint8) wire.Header {
+		return wire.Header{Kind: kind, Sender: rule.NodeHash("a"), Inc: 1, Seq: 1}
+	}
+	return ask, transfers, [][]byte{
+		wire.AppendAsk(nil, header(wire.TypeAsk), &ask), wire.AppendTransfers(nil, header(wire.TypeTransfers), &transfers),
+	}
+}
+
+func TestWire_StrictWindows(t *testing.T) {
+	t.Parallel()
+	ask, transfers, packets := strictPackets()
+	for i, want := range []string{"03" + "0000" + "644d220302052114014b" + "05a802" + "d00f", "02" + "001101e807" + "101001e807"} {
+		if got := hex.EncodeToString(packets[i]); !strings.HasSuffix(got, want) {
+			t.Errorf("packet %d is %s, want the end %s", i, got, want)
+		}
+	}
+	r := wire.Reader{B: packets[0][wire.HeaderLen:]}
+	if got := r.Ask(); got != ask || !r.Done() {
+		t.Errorf("got %+v (done %v), want %+v", got, r.Done(), ask)
+	}
+	r = wire.Reader{B: packets[1][wire.HeaderLen:]}
+	if got := r.Transfers(); !slices.Equal(got.Transfers, transfers.Transfers) || !r.Done() {
+		t.Errorf("got %+v (done %v), want %+v", got, r.Done(), transfers)
+	}
+}
+
 func TestWire_RefusesEveryCut(t *testing.T) {
 	t.Parallel()
-	for _, packet := range sim.SamplePackets() {
+	_, _, strict := strictPackets()
+	for _, packet := range append(sim.SamplePackets(), strict...) {
 		l := sim.NewTestLedger("b", 1)
 		for n := range len(packet) {
 			before := l.Malformed.Load() + l.Foreign.Load()

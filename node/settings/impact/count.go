@@ -165,5 +165,6 @@ func (c *Change) countPeriod(n *counts, id quota.ID, r *quota.Record, book *quot
 func (c *Change) running(id quota.ID, r *quota.Record, book *quota.Book) bool {
 	window := r.Tally(id, book, 0)
 	window.Roll(quota.PartsOf(id, r.Cycle).At(c.Now.UnixMilli()), r.Limit)
+	window.Expire(c.Now.UnixMilli())
 	return window.Load() != 0
 }

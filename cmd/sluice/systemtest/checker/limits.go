@@ -18,7 +18,6 @@ const (
 const Month time.Duration = -1
 
 const (
-	subwindows = 16
 	// advancesPerLimit says which part of a limit a node may borrow in advance from each peer.
 	advancesPerLimit = 32
 	// rateMargin covers the whole milliseconds in which nodes read the clock.
@@ -147,23 +146,23 @@ func (h *History) fuller(best, next period, l *Limit, admitted []*Request) perio
 	return next
 }
 
-// part returns the number of the window, or of the sliding window's subwindow, that holds t.
+// part returns the number of the window, or of the sliding window's millisecond, that holds t.
 func (l *Limit) part(t time.Time) int64 {
 	if l.Window == Month {
 		year, month, _ := t.UTC().Date()
 		return int64(12*year + int(month))
 	}
-	return t.UnixMilli() * l.parts() / l.Window.Milliseconds()
+	return t.UnixMilli() / (l.Window.Milliseconds() / l.parts())
 }
 
 func (l *Limit) parts() int64 {
 	if l.Algorithm == Sliding {
-		return subwindows
+		return l.Window.Milliseconds()
 	}
 	return 1
 }
 
-// fullestWindow charges each window with the admissions whose whole span lies in it. A sliding window is 16 consecutive subwindows.
+// fullestWindow charges each window with the admissions whose whole span lies in it. A sliding window can begin in any millisecond.
 func (h *History) fullestWindow(b *bucket, restores []Restore) period {
 	l, margin := b.limit, rateMargin
 	if l.Quota {

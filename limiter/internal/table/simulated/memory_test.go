@@ -242,8 +242,8 @@ func TestMemory_PerBucket_Long(t *testing.T) { // not parallel: it measures the 
 		t.Helper()
 		heap, mapped := f.footprint(t, before, buckets)
 		t.Logf("%s: %.1f bytes of heap and %.1f of the file for each bucket", what, heap, mapped)
-		if heap+mapped > 100 {
-			t.Errorf("%s: %.1f bytes of heap and %.1f of the file for each bucket, want at most 100", what, heap, mapped)
+		if heap+mapped > 108 {
+			t.Errorf("%s: %.1f bytes of heap and %.1f of the file for each bucket, want at most 108", what, heap, mapped)
 		}
 	}
 	f.spend(t, buckets)
@@ -252,7 +252,7 @@ func TestMemory_PerBucket_Long(t *testing.T) { // not parallel: it measures the 
 	check("and those of two peers")
 }
 
-// A bucket that three nodes spend from in every subwindow still has one record.
+// A bucket that three nodes spend from in every subwindow still has one record. Its stamps take about half of its bytes.
 func TestMemory_PerBusyBucket(t *testing.T) {
 	t.Parallel()
 	const buckets = 500
@@ -274,8 +274,34 @@ func TestMemory_PerBusyBucket(t *testing.T) {
 		}
 	}
 	t.Logf("%d bytes for each packed bucket", packed/buckets)
-	if slots, _ := f.l.Records.Usage(); slots != buckets || packed > 64*buckets {
-		t.Errorf("%d buckets take %d records and %d bytes each, want one record and at most 64", buckets, slots, packed/buckets)
+	if slots, _ := f.l.Records.Usage(); slots != buckets || packed > 112*buckets {
+		t.Errorf("%d buckets take %d records and %d bytes each, want one record and at most 112", buckets, slots, packed/buckets)
+	}
+}
+
+// A shard keeps a stamp for each request until its memory runs short. Then it merges the stamps of the buckets that it packs.
+func TestMemory_StampsAreMergedIfMemoryIsShort(t *testing.T) {
+	t.Parallel()
+	const buckets, requests = 700, 500
+	f := newLedgerFixture(t, 64*buckets, 0)
+	f.l.MaxPerShard, f.rule.Limit = 4*buckets, 1024
+	sh, sizes := &f.l.Shards[0], []int{}
+	for i := range buckets {
+		id := f.id(i)
+		id[15] = 0 // the shard
+		for ms := range int64(requests) {
+			sh.MaxMillis = 0 // each bucket begins at the same time
+			now := rule.Instant{Millis: f.now.Millis + ms, Mono: f.now.Mono}
+			f.l.Take(now, []rule.Charge{{Bucket: id, Rule: f.rule, Cost: 1}}, make([]rule.Verdict, 1), nil, &wire.Outbox{})
+		}
+		f.l.Pack(sh, sh.Get(&id), f.now.Mono)
+		sizes = append(sizes, len(f.l.Records.AppendPacked(nil, sh.Peek(&id))))
+		if got := sh.Peek(&id).Stamps.Sum(0, rule.Forever); got != requests {
+			t.Fatalf("bucket %d has stamps for %d units, want %d", i, got, requests)
+		}
+	}
+	if first, last := sizes[0], sizes[buckets-1]; first < requests || last > 64 {
+		t.Errorf("the first bucket takes %d bytes and the last %d, want at least %d and at most 64", first, last, requests)
 	}
 }
 
