@@ -13,6 +13,9 @@ import (
 const (
 	leastRequests = 32
 	aheadFor      = int64(10 * time.Second)
+	// marginRequests is for how many requests a draw leaves a quota's units free. Each of them waits for a commit, and a recall takes
+	// about three. So the other nodes' allowances are back before the last of them.
+	marginRequests = 8
 	// shortestSample keeps two requests in quick succession from counting as a high rate.
 	shortestSample = int64(100 * time.Millisecond)
 )
@@ -40,6 +43,9 @@ func (n *Node) sizeWithin(e *entry, limit, left int64) int64 {
 	}
 	return min(most, max(e.recent, leastRequests*e.cost))
 }
+
+// keepsMargin reports whether the entry's draws have a quota.Item.Margin. Only then may Remaining leave out the other nodes' allowances.
+func (n *Node) keepsMargin(e *entry) bool { return n.book.Load().Strict && !quota.Windowless(e.id) }
 
 // itemLimit returns the limit for the entry's next item. An item has one limit. If the waiting requests have several,
 // those that were never answered come first.
@@ -129,6 +135,7 @@ func (n *Node) plan(t rule.Instant, e *entry) (it quota.Item, due priority, size
 	if draws && !quota.IsSlots(e.id) {
 		keptForLater := max(kept-wanted, 0)
 		it.Spare = size - keptForLater
+		it.Margin = marginRequests * e.cost * int64(rule.Bit(n.keepsMargin(e)))
 	}
 	if tight && n.Off.Lacks(quota.NoSpareWhenShort) {
 		it.Spare = int64(float64(limit) * n.Allowance)

@@ -111,7 +111,11 @@ func (n *Node) decide(t rule.Instant, e *entry, r *Request, drawn bool) (decided
 		firstPart = parts.First(e.mine.Part)
 		resetMillis = parts.FreeAt(t.Millis, e.mine.Part)
 	}
-	remaining := limit - e.used - e.unreported() - e.advanced
+	used := e.used
+	if n.keepsMargin(e) {
+		used = e.load - e.mine.Out // the other nodes may have spent their allowances, and not have reported it yet
+	}
+	remaining := limit - used - e.unreported() - e.advanced
 	if t.Millis >= e.tailUntil {
 		remaining += e.tail
 	}

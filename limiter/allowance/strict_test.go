@@ -87,3 +87,30 @@ func TestStrict_RetryAfterIsAWindow(t *testing.T) {
 		}
 	}
 }
+
+// A client sends as long as Remaining allows. It never gets a 429, and it has had all its units when it stops.
+func TestRemaining_CanBeObeyed(t *testing.T) {
+	for seed := range uint64(100) {
+		random := rand.New(rand.NewPCG(seed, 2))
+		c := newSlidingCrowd(t, []int64{1, 5, 20, 100, 1000}[seed%5])
+		if seed%2 == 0 {
+			c.rule.Algorithm = rule.FixedWindow
+		}
+		pause := []time.Duration{0, 50 * time.Millisecond, 1500 * time.Millisecond}[random.IntN(3)]
+		stays, node := 1+random.Int64N(1<<random.IntN(10)), 0
+		for left := c.rule.Limit - 1; left >= 0; left-- {
+			// After its first requests, the client may stay on one node, so that the others keep their allowances.
+			if left%stays == 0 || left > c.rule.Limit-4 {
+				node++
+			}
+			v := c.decide(node)
+			least := max(left-2*c.rule.Limit/100, min(left, 1))
+			if v.Outcome != rule.Admitted || v.Remaining < least || v.Remaining > left {
+				t.Fatalf("seed %d: with %d of %d left, got %+v, want a Remaining of at least %d", seed, left, c.rule.Limit, v, least)
+			}
+			if pause > 0 {
+				c.pass(pause)
+			}
+		}
+	}
+}

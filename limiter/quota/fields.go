@@ -593,6 +593,10 @@ func (w writer) item(v *Item) writer {
 		w = w.field(160).int(v.SpentAt)
 		fields++
 	}
+	if v.Margin != 0 {
+		w = w.field(161).int(v.Margin)
+		fields++
+	}
 	return w.end(start, fields)
 }
 
@@ -666,6 +670,8 @@ func (r *reader) item(v *Item) {
 			r.refillDates(v.NextRefill)
 		case 160:
 			v.SpentAt = r.int()
+		case 161:
+			v.Margin = r.int()
 		default:
 			r.fail()
 			return

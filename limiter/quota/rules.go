@@ -90,6 +90,9 @@ type Item struct {
 	NextRefill *RefillDates `cbor:"112,keyasint,omitempty"`
 	// SpentAt is when Spent last rose, or 0 if the node does not know that. Only a sliding window has it, from StrictLevel on.
 	SpentAt int64 `cbor:"160,keyasint,omitempty"`
+	// Margin is how many units must stay free after the spare ones are drawn. If fewer do, the other nodes return their allowances.
+	// It requires StrictLevel.
+	Margin int64 `cbor:"161,keyasint,omitempty"`
 }
 
 // Dates are the part that contains a time, and the bounds of that part. The proposer computes them, because the replicas' tables of
@@ -118,6 +121,7 @@ func (it *Item) valid() bool {
 	}
 	amounts := [...]int64{
 		it.Spent, it.Refunded, it.Keep, it.Need, it.Spare, it.Running.Units, it.Refused, it.AdmittedUnder, it.Held, it.Ahead, it.Renewal.Spent,
+		it.Margin,
 	}
 	return ValidLimit(it.Quota, it.Limit) && slices.Min(amounts[:]) >= 0 && slices.Max(amounts[:]) <= 2*MaxUnits
 }
@@ -359,12 +363,15 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 	free := max(it.Limit-t.Load(), 0)
 	grows := a.Part == t.Part && at <= s.book.Time
 	if grows {
-		a.Out += min(it.Need+it.Spare, free)
-		freeAfterDraw = free - it.Need - it.Spare
+		needed := min(it.Need, free)
+		a.Out += needed + min(it.Spare, max(free-needed-it.Margin, 0))
+		freeAfterDraw = free - it.Need - it.Spare - it.Margin
 	}
 	// A draw whose part has ended on its way starts the recall too. Otherwise its request would wait for units that nobody returns.
 	mayRecall := grows || s.level >= RenewalsLevel
-	if mayRecall && it.Need > free {
+	// Remaining leaves out the other nodes' allowances. They come back before it reaches 0, or a client that stops there would lose them.
+	nearEnd := it.Margin > 0 && freeAfterDraw < 0 && r.othersMaySpare(holder, &t)
+	if nearEnd || (mayRecall && it.Need > free) {
 		r.Short = s.book.next()
 	}
 	if it.closes(a) {
@@ -380,6 +387,11 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 	}
 	s.saveQuota(r, &t, it)
 	s.spare = r
+}
+
+// othersMaySpare reports whether another holder has units of the window t that no running request holds.
+func (r *Record) othersMaySpare(holder uint64, t *Tally) bool {
+	return slices.ContainsFunc(r.Allowances, func(a Allowance) bool { return a.Holder != holder && a.Out > a.Held && t.inWindow(a.Part) })
 }
 
 // updateDropped deletes a holder's dropped allowances, and those of lost holders. But if the item still names one, its node has not

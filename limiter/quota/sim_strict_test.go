@@ -25,3 +25,20 @@ func (w *world) checkSpan(n *node, q *subject, e *event) {
 	}
 	w.check(total <= highest, "over: %d of %d in a span of one window", total, highest)
 }
+
+// mayBeElsewhere returns the most units that a node's Remaining may leave out, because other nodes have drawn or reserved them.
+func (w *world) mayBeElsewhere(n *node, q *subject) (most int64) {
+	if !n.Book().Strict {
+		return 0
+	}
+	self := n.Book().Holder(n.name) // nil if the node is removed
+	for index := n.applied; index <= n.visible; index++ {
+		r := w.log.record(index, q)
+		units := r.Adoption.Reserved
+		for _, a := range r.Allowances {
+			units += pick(self == nil || a.Holder != self.ID, a.Out, 0)
+		}
+		most = max(most, units)
+	}
+	return most
+}

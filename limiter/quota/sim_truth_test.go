@@ -157,7 +157,7 @@ func (w *world) decided(n *node, r *request, c *charge) {
 	switch v.Reason {
 	case 0:
 		w.check(v.Outcome == rule.Admitted && v.RetryAfter == 0, "a verdict without a reason: %+v", v)
-		most += q.mostHeld()
+		most += q.mostHeld() + w.mayBeElsewhere(n, q)
 		w.check(v.Remaining <= limit-c.Charge.Cost && v.Remaining >= limit-most-n.open(q.id, w.ticks), "wrong Remaining: %d of %d, at most %d used", v.Remaining, limit, most)
 	case rule.ReasonUsedUp, rule.ReasonDebt, rule.ReasonCost:
 		w.check(most+c.Total > limit, "false 429: %d of %s is refused, and at most %d of %d is used", c.Total, q.name, most, limit)

@@ -7,7 +7,7 @@ import "sluice/limiter/internal/rule"
 //
 // If that time is unknown, as for a lost allowance or a booking, the part's end stands for it.
 
-// StrictLevel is the level from which sliding windows are strict. It brings Book.Strict, Record.Quiet and Item.SpentAt.
+// StrictLevel is the level from which sliding windows are strict. It brings Book.Strict, Record.Quiet, Item.SpentAt and Item.Margin.
 const StrictLevel = 16
 
 // Under returns p with a tail, if its windows are strict under the Book.

@@ -157,6 +157,7 @@ const (
 	// Level16 is the level of 0.16.0.
 	//   - A sliding window keeps its limit in every span of one window. The limiter's packets have hints and releases for that.
 	//     A quota's record knows when each part had its last admission.
+	//   - Near a quota's end, a draw makes the other nodes return their allowances.
 	Level16 = 16
 )
 
