@@ -22,7 +22,6 @@ type consoleStart struct {
 	SignedIn         bool     `json:"signed_in"` // the browser has a session's cookies; the session may have ended
 	CSRFToken        string   `json:"csrf_token"`
 	RegistrationOpen bool     `json:"registration_open"`
-	Invitations      bool     `json:"invitations"`
 	ScopeResources   []string `json:"scope_resources"`
 	SelfService      []string `json:"self_service,omitzero"` // scopes.self_service, if the settings have it
 	PublicURL        string   `json:"public_url"`
@@ -42,7 +41,7 @@ func (s *Server) handleConsole(c *edge.Call) error {
 		csrf, page := c.Console().CSRF(), string(c.HTTP.Host())+console.Path
 		return c.WriteJSON(http.StatusOK, consoleStart{
 			Door: "users", SignedIn: csrf != "", CSRFToken: csrf, RegistrationOpen: s.accounts.MayRegister() == nil,
-			Invitations: s.cfg.Auth.Invitations, ScopeResources: c.Settings.ScopeResources(), PublicURL: s.cfg.PublicURL,
+			ScopeResources: c.Settings.ScopeResources(), PublicURL: s.cfg.PublicURL,
 			SelfService: c.Settings.SelfServiceScopes(),
 			Providers:   s.providers.ProvidersFor("https://"+page, "http://"+page),
 			Mail:        s.mail.InForce(),

@@ -179,7 +179,7 @@ func (g *strangersGame) try(credential string) {
 func playStrangers(t *testing.T, seed uint64, list *[]string) *strangersGame {
 	g := &strangersGame{random: rand.New(rand.NewPCG(seed, 0)), wins: map[string]string{}}
 	g.shop = openShop(t, list, func(c *authapi.Config) {
-		c.Auth.Invitations, c.Auth.Introspectors = seed%2 == 0, []string{state.DefaultOrgID}
+		c.Auth.Invitations, c.Auth.Introspectors = new(seed%2 == 0), []string{state.DefaultOrgID}
 	})
 	g.register()
 	g.register()

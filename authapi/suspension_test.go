@@ -129,7 +129,7 @@ func TestSuspension_HoldsOnEveryWayIn(t *testing.T) {
 
 func TestSuspension_MembersKeepTheirAccounts(t *testing.T) {
 	t.Parallel()
-	s := openShop(t, nil, func(c *authapi.Config) { c.Auth.Invitations = true })
+	s := openShop(t, nil, func(c *authapi.Config) { c.Auth.Invitations = new(true) })
 	p, guest, host := s.Register(), s.Register(), s.Register()
 	invite := func(by, who apitest.Person) {
 		s.Want(s.Send("POST", "/api/v1/organizations/"+by.Org+"/members", by.Token, apitest.Object{"username": who.Name, "role": "admin"}), 201, "")

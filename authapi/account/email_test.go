@@ -277,7 +277,7 @@ func TestLocked_PassesNowhere(t *testing.T) {
 func TestLocked_JoinsNoOrganization(t *testing.T) {
 	t.Parallel()
 	for _, invitations := range []bool{false, true} {
-		e := startMailer(t, requireVerified, func(c *authapi.Config) { c.Auth.Invitations = invitations })
+		e := startMailer(t, requireVerified, func(c *authapi.Config) { c.Auth.Invitations = &invitations })
 		owner, locked := e.Register(), e.Register()
 		e.Want(e.confirm(owner.Token, e.verifyCode(owner)), 200, "")
 		members := apitest.OrganizationsPath + e.Team(owner) + "/members"

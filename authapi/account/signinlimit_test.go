@@ -72,7 +72,7 @@ func TestSignInLimit(t *testing.T) {
 	}
 	login := object{"username": people[1].Name, "password": apitest.GoodPassword}
 	x.Want(x.Send("POST", "/api/v1/auth/login", "", login), 429, "rate_limit_exceeded")
-	makeSeller(x.API, people[0].Org)
+	x.MakeSeller(people[0].Org)
 	a := x.Send("POST", "/api/v1/auth/login", "", login, "X-API-Key", backend)
 	x.Want(a, 200, "")
 	counted(a, "api_key")
@@ -86,12 +86,6 @@ func TestSignInLimit_FollowsAHigherAnonymousLimit(t *testing.T) {
 	}
 }
 
-func makeSeller(e *apitest.API, id string) {
-	org, _ := e.Cluster.Organization(id)
-	org.Seller = true
-	e.Cluster.PutOrganization(*org)
-}
-
 func TestSignInLimit_AHundredKeysGainNothing(t *testing.T) {
 	t.Parallel()
 	const registrations, signIns = 10, 20
@@ -99,7 +93,7 @@ func TestSignInLimit_AHundredKeysGainNothing(t *testing.T) {
 		c.Limit.Anonymous, c.Limit.SignIn = apitest.Rule(registrations), apitest.Rule(signIns)
 	})
 	stranger, seller := e.Register(), e.Register()
-	makeSeller(e, seller.Org)
+	e.MakeSeller(seller.Org)
 	customer := e.KeyWith(seller.Token, seller.Org, object{"owner": "cus_1"})
 	credentials := []string{stranger.Token, seller.Token, apitest.SecretOf(customer), e.KeyToken(customer, "")}
 	for range 100 {

@@ -39,8 +39,8 @@ type Auth struct {
 	CredentialCacheBytes int64
 	// RegistrationClosed means that only operators create accounts.
 	RegistrationClosed bool
-	// Invitations makes a membership begin only when the user accepts it.
-	Invitations bool
+	// Invitations says whether a membership begins only when the user accepts it. If it is nil, only sellers add members directly.
+	Invitations *bool
 	// RequireSecondFactor lets the sessions of a user without a second factor do nothing but enrol.
 	RequireSecondFactor bool
 	// RequireVerifiedEmail locks the account of a user who registers, until the address is verified.
@@ -97,4 +97,12 @@ const DefaultCredentialCacheBytes = 384 << 20
 func (a *Auth) CacheShares() (keys, tokens, index int64) {
 	eighth := cmp.Or(a.CredentialCacheBytes, DefaultCredentialCacheBytes) / 8
 	return 5 * eighth, 2 * eighth, eighth
+}
+
+// Invites reports whether a user must accept a membership that the members of org offer.
+func (a *Auth) Invites(org *state.Organization) bool {
+	if a.Invitations == nil {
+		return !org.Seller
+	}
+	return *a.Invitations
 }

@@ -26,6 +26,13 @@ func (e *API) Team(owner Person) string {
 	return a.Object(e.T)["id"].(string)
 }
 
+// MakeSeller marks an organization as a seller.
+func (e *API) MakeSeller(id string) {
+	org, _ := e.Cluster.Organization(id)
+	org.Seller = true
+	e.Cluster.PutOrganization(*org)
+}
+
 // Join makes a user a member of an organization.
 func (e *API) Join(p Person, org, role string) {
 	e.Cluster.PutMembership(state.Membership{OrganizationID: org, UserID: p.ID, Role: role, CreatedAt: 1})

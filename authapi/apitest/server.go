@@ -42,6 +42,7 @@ func NewConfig(change func(*authapi.Config)) (authapi.Config, *authtest.Cluster,
 		State: cluster, Cluster: cluster, Limits: limits, Sealer: authtest.NewSealer(), Clock: clock.Now,
 		Version: "1.2.3", NodeID: "node-a", Limit: authapi.DefaultLimits(), ReadTimeout: ServerTimeout, WriteTimeout: ServerTimeout,
 	}
+	cfg.Auth.Invitations = new(false) // tests add members in one call
 	cfg.Usage.Table = cluster
 	cfg.Usage.Meter, _ = meter.Open("", "", Epoch) // in memory, it cannot fail
 	if change != nil {

@@ -14,7 +14,7 @@ const ownInvitations = "/api/v1/auth/me/invitations"
 // ownersPassword replaces a stolen one.
 const ownersPassword = "nine lamps by the tide"
 
-func withInvitations(cfg *authapi.Config) { cfg.Auth.Invitations = true }
+func withInvitations(cfg *authapi.Config) { cfg.Auth.Invitations = new(true) }
 
 func invite(e *apitest.API, by apitest.Person, org string, p apitest.Person, role string) apitest.Answer {
 	e.T.Helper()
@@ -133,4 +133,24 @@ func TestInvitations_EndWithTheSendersSecret(t *testing.T) {
 	e.Want(e.Send("POST", accept, colleague.Token, nil), 200, "")
 	send(owner.Token, thief)
 	e.Want(e.Send("POST", accept, thief.Token, nil), 200, "")
+}
+
+func TestInvitations_OnlySellersAddMembersDirectly(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		setting        *bool
+		seller, others string
+	}{"left out": {nil, "active", "invited"}, "true": {new(true), "invited", "invited"}, "false": {new(false), "active", "active"}} {
+		e := apitest.StartAccounts(t, func(c *authapi.Config) { c.Auth.Invitations = tt.setting })
+		owner, p := e.Register(), e.Register()
+		shop := e.Team(owner)
+		e.MakeSeller(shop)
+		for org, want := range map[string]string{shop: tt.seller, e.Team(owner): tt.others, owner.Org: tt.others} {
+			got := invite(e, owner, org, p, "viewer").Object(t)["status"]
+			signedIn := e.LoginFor(p, org).Status == 200
+			if got != want || signedIn != (want == "active") {
+				t.Errorf("%s: got the status %v, and a session: %t; want %s", name, got, signedIn, want)
+			}
+		}
+	}
 }

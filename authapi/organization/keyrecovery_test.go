@@ -238,7 +238,7 @@ func TestLeak_Recovery_Long(t *testing.T) {
 			t.Parallel()
 			invitations, passwordLeaks := seed%4 != 0, seed%3 == 0
 			h := &leakHistory{rand: rand.New(rand.NewPCG(seed, 0))}
-			h.OAuth = apitest.StartOAuth(t, func(c *authapi.Config) { c.Auth.Invitations = invitations }).Ready("google")
+			h.OAuth = apitest.StartOAuth(t, func(c *authapi.Config) { c.Auth.Invitations = &invitations }).Ready("google")
 			h.admin = h.Register()
 			h.org = h.Team(h.admin)
 			h.create(keyCaller{secret: h.admin.Token}, object{"scopes": []string{"*"}})

@@ -226,7 +226,7 @@ func (s *Service) handleAddMember(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	if s.cfg.Auth.Invitations {
+	if s.cfg.Auth.Invites(a.org) {
 		return s.inviteUser(c, &once, user, a.org.ID, req.Role)
 	}
 	m := state.Membership{OrganizationID: a.org.ID, UserID: user.ID, Role: req.Role, CreatedAt: c.Now.UnixMilli()}

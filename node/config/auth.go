@@ -32,7 +32,7 @@ type AuthConfig struct {
 	MaxSessions       int               `toml:"max_sessions"`
 	MaxAccountBytes   int64             `toml:"max_account_bytes"`      // 0: the default
 	Registration      string            `toml:"registration" level:"6"` // "closed" (default) or "open"
-	Invitations       bool              `toml:"invitations"`
+	Invitations       *bool             `toml:"invitations"`            // nil: in all organizations but sellers
 	CookieSessions    bool              `toml:"cookie_sessions"`
 	AuditRetention    tomlfile.Duration `toml:"audit_retention"`
 	KeyPrefix         string            `toml:"key_prefix"`

@@ -46,10 +46,6 @@ func (c *Config) doorFindings() (found []Finding) {
 			"close the registration, or name a scope outside scopes.resources in each rule (docs/operate/checklist.md#decide-who-may-come-in)"))
 	}
 	found = append(found, c.openRouteFindings(open)...)
-	if !c.Auth.Invitations {
-		found = append(found, finding.New("auth.invitations", "whoever registers can add any user to an organization without asking that user",
-			`set auth.invitations = true in each node's file, or auth.registration = "closed"`))
-	}
 	if len(c.Limits.KeyCeiling.ExemptEnvironments) > 0 {
 		found = append(found, finding.New("limits.key_ceiling.exempt_environments",
 			"limits.key_ceiling.exempt_environments lets anybody who registers create a key with any limit",

@@ -22,6 +22,9 @@ func (s *Service) accountOf(ctx context.Context, c *edge.Call, p *provider, who 
 
 // claim links the identity to the unclaimed account with one of the person's addresses, if there is one.
 func (s *Service) claim(ctx context.Context, c *edge.Call, p *provider, who *person) error {
+	if p.Kind == KindGitHub {
+		return s.refuseAwaited(ctx, c, p, who)
+	}
 	user, err := s.unclaimedFor(ctx, who)
 	if err != nil || user == nil {
 		return err
@@ -40,6 +43,28 @@ func (s *Service) claim(ctx context.Context, c *edge.Call, p *provider, who *per
 		return nil // another request was first
 	}
 	return err
+}
+
+// refuseAwaited returns a 409 if an unclaimed account has one of the person's addresses, which prove too little to claim it.
+// Otherwise, a colleague whose work address is not the primary one would get a second account.
+func (s *Service) refuseAwaited(ctx context.Context, c *edge.Call, p *provider, who *person) error {
+	emails, err := who.addresses(ctx)
+	if err != nil {
+		return err
+	}
+	for _, a := range emails {
+		if a.assurance == unverified {
+			continue
+		}
+		user, err := s.unclaimedAt(address{a.email, vouched})
+		if err != nil {
+			return err
+		}
+		if user != nil {
+			return s.refuseAddress(c, p, who, s.errEmailInUse(), user)
+		}
+	}
+	return nil
 }
 
 // unclaimedFor returns the first account that one of the person's addresses may claim, or nil.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/golang-jwt/jwt/v5"
 
@@ -211,28 +212,45 @@ func TestClaim_APrivateGoogleAccountRegistersButTakesNoAddress(t *testing.T) {
 	x.WantUser(tokenFrom(x, "google"), "dora")
 }
 
-func TestClaim_AnyVerifiedAddressAtGitHub(t *testing.T) {
-	t.Parallel()
-	const work = "second-" + cyrasAddress // the provider lists it beside the primary address
-	var log lockedLog
-	x := apitest.StartOAuth(t, func(c *authapi.Config) {
-		c.Auth.RegistrationClosed, c.Logger = true, slog.New(slog.NewJSONHandler(&log, nil))
-	}, idp.GitHub())
-	x.IDP.Set(idp.User{Subject: "1", Email: cyrasAddress})
-	x.Want(x.SignIn(x.Browser(), "github", ""), 403, "registration_closed")
-	wantAddressTold(x, &log, cyrasAddress+" (verified), "+work+" (verified)")
-
-	x.Import(object{"type": "user", "username": "cyra", "email": work})
-	x.WantUser(tokenFrom(x, "github"), "cyra")
-	if user, _ := x.Server.FindUser("cyra"); user.Email != work {
-		t.Errorf("the account has the address %s, want it to keep %s", user.Email, work)
-	}
-}
-
 func TestClaim_EndsTheOneTimePassword(t *testing.T) {
 	t.Parallel()
 	x := startCompany(t, true)
 	secret := createCyra(x)
 	tokenFrom(x, "google")
 	x.Want(useOneTime(x, secret), 401, "invalid_credentials")
+}
+
+// A former holder of an address may still have it at GitHub.
+func TestClaim_NoAddressAtGitHub(t *testing.T) {
+	t.Parallel()
+	const second = "second-" + cyrasAddress // the provider lists it beside the primary address
+	for _, closed := range []bool{true, false} {
+		for _, email := range []string{cyrasAddress, second} {
+			x := apitest.StartOAuth(t, func(c *authapi.Config) { c.Auth.RegistrationClosed = closed }, idp.GitHub())
+			_, err := x.Server.CreateUser(t.Context(), authapi.Operator{}, "cyra", email)
+			if err != nil {
+				t.Fatal(err)
+			}
+			x.IDP.Set(idp.User{Subject: "1", Email: cyrasAddress})
+			x.Want(x.SignIn(x.Browser(), "github", "?take_email=true"), 409, "email_in_use")
+		}
+	}
+}
+
+func TestGitHub_AnAddressAcceptsNoInvitation(t *testing.T) {
+	t.Parallel()
+	x := apitest.StartOAuth(t, nil, idp.GitHub())
+	team := x.Team(x.Register())
+	now := x.Clock.Now()
+	_, err := x.Cluster.Propose(t.Context(), [16]byte{1}, state.Invite{Invitation: state.Invitation{
+		OrganizationID: team, UserID: state.AddressID(cyrasAddress), Email: cyrasAddress, Role: state.RoleAdmin,
+		CreatedAt: now.UnixMilli(), ExpiresAt: now.Add(time.Hour).UnixMilli(), By: state.Actor{Operator: true},
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	x.IDP.Set(idp.User{Subject: "1", Name: "former", Email: cyrasAddress})
+	for range 2 { // the second sign-in follows the provider's address
+		x.Want(x.Send("POST", "/api/v1/auth/me/invitations/"+team+"/accept", tokenFrom(x, "github"), nil), 404, "not_found")
+	}
 }

@@ -207,7 +207,7 @@ func (p *provider) githubEmails(ctx context.Context, e *endpoints, token *oauth2
 	for _, entry := range list {
 		a := address{entry.Email, unverified}
 		if entry.Verified {
-			a.assurance = vouched
+			a.assurance = verifiedOnce // GitHub never checks it again
 		}
 		if entry.Primary {
 			emails = slices.Insert(emails, 0, a)

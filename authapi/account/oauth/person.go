@@ -15,7 +15,7 @@ const (
 	unverified assurance = iota
 	// trusted: the provider has not verified the address, but Provider.TrustEmail is set.
 	trusted
-	// verifiedOnce: the provider has verified the address, and warns that it may be somebody else's by now. That is enough for
+	// verifiedOnce: the provider has verified the address, but it may be somebody else's by now. That is enough for
 	// the person's own account. It is not enough to claim another, or to take its address.
 	verifiedOnce
 	// vouched: the provider says that the address is the person's.

@@ -90,9 +90,10 @@ func TestFlood_OnlyItsCustomerSuffers_Long(t *testing.T) {
 	var team struct{ ID string }
 	nodetest.Exchange(t, "POST", nodetest.PublicURL(first)+"/api/v1/organizations", eve.Token, object{"name": "run `rm`"}, &team, http.StatusCreated)
 	adas, eves := newKey(t, first, ada, ada.Org), []string{newKey(t, first, eve, eve.Org), newKey(t, first, eve, team.ID)}
-	// Eve hands her team to Ada without asking. Its flood must still count for Eve.
+	// Eve hands her team to Ada. Its flood must still count for Eve.
 	teamURL := nodetest.PublicURL(first) + "/api/v1/organizations/" + team.ID
 	nodetest.Exchange(t, "POST", teamURL+"/members", eve.Token, object{"user_id": ada.ID, "role": "member"}, nil, http.StatusCreated)
+	nodetest.Exchange(t, "POST", nodetest.PublicURL(first)+"/api/v1/auth/me/invitations/"+team.ID+"/accept", ada.Token, nil, nil, http.StatusOK)
 	nodetest.Exchange(t, "POST", teamURL+"/transfer", eve.Token, object{"user_id": ada.ID}, nil, http.StatusOK)
 
 	owed := func(cost int) func(int) object {

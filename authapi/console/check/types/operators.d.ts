@@ -8,7 +8,6 @@ interface Session {
   user_id?: string;
   registration_open?: boolean;
   providers?: string[];
-  invitations?: boolean;
   mail?: boolean;
   no_passwords?: boolean;
   require_second_factor?: boolean;

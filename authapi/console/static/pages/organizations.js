@@ -130,9 +130,9 @@ const invite = (id, who, role) =>
   api('post', '/api/v1/organizations/{id}/members', { path: { id }, body: { [who.includes('@') ? 'email' : 'username']: who, role } });
 
 /** A warning keeps the dialog open, so that the sender cannot miss it. @param {Schemas['Member']} member */
-function afterInviting({ username, mail_sent }) {
+function afterInviting({ username, mail_sent, status }) {
   if (mail_sent === false) return note('The address was invited, but no mail was sent. Tell the person to sign in with that address, or invite it again later.', 'warn');
-  return username ? `${username} was ${session.get()?.invitations ? 'invited' : 'added'}.` : 'The address was invited.';
+  return username ? `${username} was ${status === 'invited' ? 'invited' : 'added'}.` : 'The address was invited.';
 }
 
 /** @param {Organization} o @param {Schemas['Member']} member */

@@ -17,7 +17,7 @@ import (
 // MemberCommand is `sluice member`.
 type MemberCommand struct {
 	List    memberListCommand   `cmd:"" help:"List an organization's members."`
-	Add     memberAddCommand    `cmd:"" help:"Add a user to an organization. With auth.invitations, or with an e-mail address, members can only invite the user."`
+	Add     memberAddCommand    `cmd:"" help:"Add a user to an organization. Outside sellers, or with an e-mail address, members can only invite the user."`
 	SetRole memberRoleCommand   `cmd:"" help:"Give a member another role."`
 	Remove  memberRemoveCommand `cmd:"" help:"Remove a member from an organization, or leave it."`
 }

@@ -18,7 +18,7 @@ func TestCommands_AtANode(t *testing.T) {
 	t.Parallel()
 	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Generous(i, cfg)
-		cfg.Auth.Invitations = true
+		cfg.Auth.Invitations = new(true)
 	})).Members[0]
 	nodetest.SignUp(t, m, "ada")
 	nodetest.SignUp(t, m, "bob")

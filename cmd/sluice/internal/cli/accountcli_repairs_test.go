@@ -16,7 +16,7 @@ func TestCommands_OperatorRepairs(t *testing.T) {
 	t.Parallel()
 	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Generous(i, cfg)
-		cfg.Auth.Invitations = true
+		cfg.Auth.Invitations = new(true)
 		cfg.Auth.MaxAccountBytes = 1 << 20
 	})).Members[0]
 	nodetest.SignUp(t, m, "ada")
@@ -97,7 +97,7 @@ func TestCommands_ListEndedInvitationsOnlyInText(t *testing.T) {
 	t.Parallel()
 	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Generous(i, cfg)
-		cfg.Auth.Invitations = true
+		cfg.Auth.Invitations = new(true)
 	})).Members[0]
 	nodetest.SignUp(t, m, "ada")
 	nodetest.SignUp(t, m, "eve")

@@ -35,7 +35,7 @@ func startShopNode(t *testing.T) *warnedNode {
 	t.Helper()
 	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Generous(i, cfg)
-		cfg.Auth.Invitations = true
+		cfg.Auth.Invitations = new(true)
 	})).Members[0]
 	n := &warnedNode{t: t, member: m, variables: []string{"SLUICE_ADMIN=http://" + m.Node.AdminAddr().String()}}
 	n.run("settings apply --yes --prune " + n.file(shopSettings))

@@ -39,7 +39,7 @@ func (w *attackClient) attack(k call, status int, event, reason string) harness.
 func TestContract_Attacks_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := harness.StartCluster(t, harness.Options{Variables: append([]string{"SLUICE_AUTH__SIGNING_ALGORITHM=EdDSA"}, harness.Wide...)})
+	c := harness.StartCluster(t, harness.Options{Variables: append([]string{"SLUICE_AUTH__SIGNING_ALGORITHM=EdDSA", "SLUICE_AUTH__INVITATIONS=false"}, harness.Wide...)})
 	w := &attackClient{contractClient: &contractClient{t: t, c: c, seen: map[string]map[int]bool{}}, events: map[string]string{}}
 	who := w.people()
 	at := w.place(who)

@@ -292,6 +292,7 @@ func TestContract_Long(t *testing.T) {
 	t.Parallel()
 	inbox := authtest.StartMailServer(t)
 	c := harness.StartCluster(t, harness.Options{Variables: []string{
+		"SLUICE_AUTH__INVITATIONS=false", // TestContract_Closed_Long walks through the invitations
 		"SLUICE_LIMITS__USER__LIMIT=100000", "SLUICE_LIMITS__API_KEY__LIMIT=100000", creditsPolicy,
 		"SLUICE_MAIL__URL=" + inbox.URL, "SLUICE_MAIL__FROM=accounts@example.com", "SLUICE_MAIL__LINK=" + webPage, "SLUICE_AUTH__REQUIRE_VERIFIED_EMAIL=false",
 		"SLUICE_AUTH__COOKIE_SESSIONS=true", "SLUICE_CORS__ORIGINS=[\"" + webPage + "\"]",

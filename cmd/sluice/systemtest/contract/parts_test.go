@@ -295,7 +295,10 @@ func (w *contractClient) tokens(who people, at *place) {
 	owner := who.byRole["owner"]
 	res := w.do(call{op: "POST /api/v1/api-keys", token: owner.Token, body: harness.Object{"name": "i", "organization_id": at.id, "scopes": []string{"tokens:introspect"}}}, 201)
 	key := res.Field(w.t, "key")
-	for _, token := range []string{who.byRole["member"].Token, at.keys["events:read"], key} {
+	member := who.byRole["member"]
+	login := harness.Object{"username": member.Username, "password": member.Password, "organization_id": at.id}
+	session := w.do(call{op: "POST /api/v1/auth/login", body: login}, 200).Field(w.t, "token")
+	for _, token := range []string{session, at.keys["events:read"], key} {
 		if res := w.do(call{op: introspect, key: key, raw: of(token), header: form}, 200); !strings.Contains(string(res.Body), `"active":true`) {
 			w.t.Errorf("introspected: %v", res)
 		}

@@ -70,6 +70,7 @@ func TestContract_Refusals_Long(t *testing.T) {
 	// Short windows, because a node that is cut off decides to the end of those that it was in; and none of the others is
 	// taken for dead meanwhile.
 	c := harness.StartCluster(t, harness.Options{Variables: []string{
+		"SLUICE_AUTH__INVITATIONS=false",
 		"SLUICE_LIMITS__ANONYMOUS__WINDOW=5s", "SLUICE_LIMITS__USER__LIMIT=40", "SLUICE_LIMITS__USER__WINDOW=5s", "SLUICE_LIMITS__DOCUMENTS__LIMIT=60",
 		"SLUICE_LIMITS__DOCUMENTS__WINDOW=5s",
 		// A sliding window would free a unit between two requests now and then.

@@ -66,6 +66,7 @@ func NewTeam(t *testing.T, origin, role string) Team {
 	tm := Team{Owner: Register(t, origin), Member: Register(t, origin)}
 	tm.ID = tm.Owner.Act(t, origin, "POST", "/api/v1/organizations", map[string]any{"name": "Team"}, http.StatusCreated).Field(t, "id")
 	tm.Owner.Act(t, origin, "POST", tm.Path("/members"), map[string]any{"username": tm.Member.Username, "role": role}, http.StatusCreated)
+	tm.Member.Act(t, origin, "POST", "/api/v1/auth/me/invitations/"+tm.ID+"/accept", nil, http.StatusOK)
 	return tm
 }
 
