@@ -59,6 +59,8 @@ type Config struct {
 	// ProxyProtocol requires a PROXY header, version 1 or 2, on every connection from a trusted proxy. Other peers must not
 	// send one.
 	ProxyProtocol bool
+	// PassesTCP is as in [apiconfig.HTTP].
+	PassesTCP bool
 
 	// Identity names the headers that tell applications who asks.
 	Identity IdentityHeaders
@@ -136,7 +138,7 @@ func (c Config) listener() apiconfig.HTTP {
 	return apiconfig.HTTP{
 		PublicURL: c.PublicURL, APIHosts: c.APIHosts, RoutesDefaultAllow: c.RoutesDefaultAllow, DebugHeader: c.Limit.DebugHeader,
 		Identity: c.Identity, CORS: c.CORS, NoPreflights: c.NoPreflights,
-		TrustedProxies: c.TrustedProxies, Forwarded: c.Forwarded, NAT64: c.NAT64, ProxyProtocol: c.ProxyProtocol,
+		TrustedProxies: c.TrustedProxies, Forwarded: c.Forwarded, NAT64: c.NAT64, ProxyProtocol: c.ProxyProtocol, PassesTCP: c.PassesTCP,
 		ReadTimeout: c.ReadTimeout, WriteTimeout: c.WriteTimeout, IdleTimeout: c.IdleTimeout,
 		MaxConns: c.MaxConns, MaxConnsPerIP: c.MaxConnsPerIP, MaxHeader: c.MaxHeader,
 	}.WithDefaults()

@@ -36,6 +36,7 @@ import (
 	"sluice/authapi/tick"
 	"sluice/authapi/usage"
 	"sluice/authapi/warning"
+	"sluice/authapi/web"
 )
 
 // Server serves the public HTTP API of one node. All methods are safe for concurrent use.
@@ -230,6 +231,11 @@ func flushLoop(ctx context.Context, every time.Duration, flush func(ctx context.
 			cancel()
 		}
 	}
+}
+
+// CheckInside is [conn.Acceptor.CheckInside].
+func (s *Server) CheckInside(peer net.Addr, cure string) *web.Problem {
+	return s.acceptor.CheckInside(peer, cure)
 }
 
 // ServeGubernator serves Gubernator's HTTP API on ln without authentication. Only trusted services must be able to reach ln. It

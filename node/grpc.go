@@ -16,8 +16,8 @@ import (
 // 3 on, the state machine reserves room for each customer.
 const maxClientResets = 1024
 
-// listenGRPC serves gRPC and Gubernator's clients, if configured. Both listeners are off by default, because they trust their
-// callers.
+// listenGRPC serves gRPC and Gubernator's clients, if configured. Both listeners are off by default, because they trust the
+// callers in internal networks.
 func (n *Node) listenGRPC() error {
 	if address := n.cfg.Gubernator.Listen; address != "" {
 		ln, err := net.Listen("tcp", address)

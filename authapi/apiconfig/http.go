@@ -24,7 +24,9 @@ type HTTP struct {
 	TrustedProxies []netip.Prefix // may describe their clients; empty: none
 	Forwarded      bool           // read Forwarded (RFC 7239) instead of X-Forwarded-For
 	NAT64          []netip.Prefix // of translators, in addition to 64:ff9b::/96; may be empty
-	ProxyProtocol  bool           // connections of trusted proxies begin with a PROXY header
+	// PassesTCP means that trusted proxies cannot see a request, so its headers count only if a PROXY header names a trusted source.
+	PassesTCP     bool
+	ProxyProtocol bool // connections of trusted proxies begin with a PROXY header
 
 	ReadTimeout, WriteTimeout, IdleTimeout time.Duration
 	MaxConns, MaxConnsPerIP                int

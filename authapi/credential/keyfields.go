@@ -134,6 +134,11 @@ func (e *Entry) checkNetwork(client netip.Addr) *web.Problem {
 	if client.IsValid() {
 		detail = "the API key is not allowed from " + client.String()
 	}
+	return e.NetworkRefusal(detail)
+}
+
+// NetworkRefusal returns the 403 for a client that the credential's networks do not admit.
+func (e *Entry) NetworkRefusal(detail string) *web.Problem {
 	return web.NewProblem(http.StatusForbidden, "network_not_allowed", detail).
 		Concerning(e.Principal.OrganizationID, cluster.KindKey, e.Principal.KeyID, cluster.WhyNetwork).OfKey(e.Principal.CountedOwner(), e.Principal.Environment)
 }

@@ -49,7 +49,7 @@ func (a *authenticator) authenticate(c *Call, cost int64, permit func() error) e
 		err = errForeignHere()
 	}
 	if cred != nil && !c.to.route.waives(cred) {
-		if outside := cred.CheckUse(c.Client.Addr); outside != nil {
+		if outside := c.checkUse(cred); outside != nil {
 			if err = outside; !c.ignores(err) {
 				c.peekAddress() // nothing is spent, and the key's limits stay hidden
 				c.checkResults.noteFailedKey(outside)

@@ -4,12 +4,14 @@ import (
 	"net/http"
 	"net/netip"
 
+	"sluice/authapi/credential"
 	"sluice/authapi/edge/conn"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/requestlog"
 	"sluice/authapi/web"
 )
 
-// This file enforces a route's allowed_networks. Like a block, they come before the credential, and a refusal spends nothing.
+// This file enforces allowed_networks. Like a block, those of a route come before the credential, and a refusal spends nothing.
 // No response shows the list.
 
 func errNetwork(detail string, allowed *route.Networks) *web.Problem {
@@ -30,10 +32,17 @@ func checkAddress(allowed *route.Networks, client netip.Addr) *web.Problem {
 // checkSender is checkAddress for a request that may have passed a proxy. A proxy is often inside the networks, so its own address
 // would admit all its clients. For relayed, see [conn.Acceptor.HidingProxy].
 func (e *Edge) checkSender(allowed *route.Networks, a arrival, relayed bool) *web.Problem {
-	var mistake string
+	mistake := e.proxyMistake(a, relayed)
+	if mistake != "" {
+		return e.errProxy(allowed, a.client.Addr, mistake)
+	}
+	return checkAddress(allowed, a.client.Addr)
+}
+
+// proxyMistake says why the address of a request is a proxy's, and what to do. It returns "" if the address is a client's.
+func (e *Edge) proxyMistake(a arrival, relayed bool) (mistake string) {
 	switch e.acceptor.HidingProxy(a.header, a.client, relayed) {
 	case conn.NoProxy:
-		return checkAddress(allowed, a.client.Addr)
 	case conn.SilentProxy:
 		mistake = "is in trusted_proxies, but names no client: make it send the client's address in " + e.acceptor.ListHeader().String() +
 			", and make each proxy after it keep that header"
@@ -43,15 +52,60 @@ func (e *Edge) checkSender(allowed *route.Networks, a arrival, relayed bool) *we
 	case conn.OfficeProxy:
 		mistake = "looks like the outgoing proxy of an office: make it stop sending " + e.acceptor.ListHeader().String() +
 			" and similar headers; do not trust it unless it is a proxy in front of Sluice"
+	case conn.TCPProxy:
+		mistake = "is in trusted_proxies, but names no client in a PROXY header: if it passes TCP on, let it send that protocol, and set " +
+			"http.proxy_protocol = true; if it writes " + e.acceptor.ListHeader().String() + " itself, write http.proxy_protocol = false"
 	}
-	return e.errProxy(allowed, a.client.Addr, mistake)
+	return mistake
 }
 
-// checkStated is checkAddress for an address that comes without the client's request. A loopback address is on the machine of
-// the service that states it, so trusted_proxies says nothing about it.
+// checkUse is [credential.Entry.CheckUse] for the sender of a request. A key's networks admit no proxy's own address either.
+// But backends call with their keys from the networks in which the proxies are, so a sender that shows no sign of a proxy passes.
+func (c *Call) checkUse(cred *credential.Entry) *web.Problem {
+	if cred.Networks() != nil && !c.edge.acceptor.ShowsNoProxy(c.Header, &c.Client) {
+		mistake := c.edge.proxyMistake(c.arrival(), c.described.asked != nil)
+		if mistake != "" {
+			return c.errKeyAtProxy(cred, c.Client.Addr, mistake)
+		}
+	}
+	return cred.CheckUse(c.Client.Addr)
+}
+
+// checkStatedUse is checkUse for the client of a check.
+func (c *Call) checkStatedUse(q *Check) *web.Problem {
+	client := c.edge.acceptor.Untranslated(q.Client)
+	if q.Credential.Networks() != nil {
+		mistake := c.edge.statedMistake(client, q.ClientIsProxy)
+		if mistake != "" {
+			return c.errKeyAtProxy(q.Credential, client, mistake)
+		}
+	}
+	return q.Credential.CheckUse(client)
+}
+
+func (c *Call) errKeyAtProxy(cred *credential.Entry, proxy netip.Addr, mistake string) *web.Problem {
+	c.record.entry.Terms.AddFlags(requestlog.Incomplete) // a replay would admit the proxy's address
+	return cred.NetworkRefusal("the API key has allowed_networks, and " + proxy.String() + " " + mistake)
+}
+
+// statedMistake is proxyMistake for an address that comes without the client's request. isProxy is as [Check.ClientIsProxy].
+// A loopback address is on the machine of the service that states it, so trusted_proxies says nothing about it.
+func (e *Edge) statedMistake(client netip.Addr, isProxy bool) string {
+	switch {
+	case isProxy && client.IsValid():
+		return "is a proxy: if it stands before the application, make the application trust it, and make it name its client; " +
+			"if it is the outgoing proxy of the client's network, make it stop sending forwarding headers"
+	case e.acceptor.ListsProxy(client) && !client.IsLoopback():
+		return "is in trusted_proxies, so it is not a client: use the address of that proxy's client"
+	}
+	return ""
+}
+
+// checkStated is checkAddress for an address that comes without the client's request.
 func (e *Edge) checkStated(allowed *route.Networks, client netip.Addr) *web.Problem {
-	if e.acceptor.ListsProxy(client) && !client.IsLoopback() {
-		return e.errProxy(allowed, client, "is in trusted_proxies, so it is not a client: use the address of that proxy's client")
+	mistake := e.statedMistake(client, false)
+	if mistake != "" {
+		return e.errProxy(allowed, client, mistake)
 	}
 	return checkAddress(allowed, client)
 }
@@ -68,9 +122,7 @@ func (c *Call) CheckNetworks(q *Check) *web.Problem {
 		return nil
 	}
 	if q.ClientIsProxy && q.Client.IsValid() {
-		return errNetwork("the route has allowed_networks, and "+q.Client.String()+" is a proxy: if it stands before the application, "+
-			"make the application trust it, and make it name its client; if it is the outgoing proxy of the client's network, "+
-			"make it stop sending forwarding headers", q.Need.Access.Networks)
+		return errNetwork("the route has allowed_networks, and "+q.Client.String()+" "+c.edge.statedMistake(q.Client, true), q.Need.Access.Networks)
 	}
 	return c.edge.checkStated(q.Need.Access.Networks, c.edge.acceptor.Untranslated(q.Client))
 }

@@ -34,7 +34,7 @@ type Check struct {
 	NoWait     bool // OnBehalf returns policy.ErrWouldWait rather than wait for a quota's units
 
 	// ClientIsProxy means that the service has received the request from a proxy that it does not trust, or that names no client.
-	// Client is then the proxy's address. Only a route's allowed_networks refuse it.
+	// Client is then the proxy's address. Only allowed_networks refuse it.
 	ClientIsProxy bool
 
 	// Hold is how many units are set aside in place of Stated, or 0. OnBehalf sets HoldID if it admits the request.
@@ -163,7 +163,7 @@ func (q *Check) run(c *Call, service *credential.Entry) error {
 	if cred == nil {
 		return q.reject(c, service)
 	}
-	if outside := cred.CheckUse(c.edge.acceptor.Untranslated(q.Client)); outside != nil {
+	if outside := c.checkStatedUse(q); outside != nil {
 		return outside
 	}
 	c.Credential, c.Principal = cred, cred.Principal

@@ -133,7 +133,7 @@ func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next
 		case err != nil:
 			return true
 		}
-		if cred.CheckUse(c.Client.Addr) != nil || cred.Principal.CountedOwner() != p.owner {
+		if c.checkUse(cred) != nil || cred.Principal.CountedOwner() != p.owner {
 			return false
 		}
 		c.Principal, c.Credential = cred.Principal, cred

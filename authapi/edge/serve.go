@@ -35,7 +35,7 @@ import (
 //     authenticated the proxy.
 //   - A service asks about its own client with [Call.OnBehalf] (onbehalf.go). The service's own call has passed [Edge.serveAPI].
 //   - A WebSocket or a long transfer stays admitted as long as [Edge.StillAdmits] says so (pass.go).
-//   - A server from [Edge.NewOpenServer] checks nothing (server.go). It serves only Gubernator's calls, on a listener for trusted networks.
+//   - A server from [Edge.NewOpenServer] checks nothing (server.go). It serves only Gubernator's calls, and only to internal addresses.
 
 // handle serves every request that could be read.
 func (e *Edge) handle(ctx *fasthttp.RequestCtx) {

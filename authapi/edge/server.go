@@ -61,6 +61,11 @@ func (e *Edge) NewOpenServer(handle Handler, maxBytes int, tooLarge string) *fas
 	return server
 }
 
+// CheckInside is [conn.Acceptor.CheckInside] for a call at a server from [Edge.NewOpenServer].
+func (c *Call) CheckInside(cure string) *web.Problem {
+	return c.edge.acceptor.CheckInside(c.HTTP.RemoteAddr(), cure)
+}
+
 // ifUsed returns an ErrorHandler that closes a connection without a response if no request has begun on it. A client that connected
 // in advance would read a 408 as the response to its first request. It retries after a closed connection, but not after a response.
 func (e *Edge) ifUsed(respond func(*fasthttp.RequestCtx, error)) func(*fasthttp.RequestCtx, error) {

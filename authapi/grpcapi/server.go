@@ -30,6 +30,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"sluice/authapi"
@@ -63,7 +64,8 @@ const (
 // Config is everything a Server needs.
 type Config struct {
 	API *authapi.Server
-	// Token is what callers send as "authorization: Bearer …"; "": none is needed. The health service never needs one.
+	// Token is what callers send as "authorization: Bearer …"; "": callers need a client certificate or an internal address.
+	// The health service serves everybody.
 	Token string
 	// TLS configures the listener's TLS. If it is nil, Serve speaks plain HTTP/2.
 	TLS                  *tls.Config
@@ -243,10 +245,13 @@ func (s *Server) panicked(method string, reason any) error {
 	return status.Error(codes.Internal, "something went wrong on this node; see its log")
 }
 
-// mayCall checks the caller's token in constant time.
+// mayCall checks the caller's token in constant time. If the listener has no token, it checks the caller's address.
 func (s *Server) mayCall(ctx context.Context, method string) error {
-	if s.cfg.Token == "" || strings.HasPrefix(method, "/"+healthpb.Health_ServiceDesc.ServiceName+"/") {
+	if strings.HasPrefix(method, "/"+healthpb.Health_ServiceDesc.ServiceName+"/") {
 		return nil
+	}
+	if s.cfg.Token == "" {
+		return s.mayCallWithoutToken(ctx)
 	}
 	md, _ := metadata.FromIncomingContext(ctx)
 	values := md.Get("authorization")
@@ -257,6 +262,20 @@ func (s *Server) mayCall(ctx context.Context, method string) error {
 	digest := sha256.Sum256([]byte(strings.TrimSpace(token)))
 	if len(values) > 1 || !strings.EqualFold(scheme, "Bearer") || subtle.ConstantTimeCompare(digest[:], s.digest[:]) != 1 {
 		return status.Error(codes.Unauthenticated, "this is not the token of this listener")
+	}
+	return nil
+}
+
+// mayCallWithoutToken admits a caller with a client certificate or an internal address.
+func (s *Server) mayCallWithoutToken(ctx context.Context) error {
+	caller, _ := peer.FromContext(ctx) // the server gives one to every call
+	secure, _ := caller.AuthInfo.(credentials.TLSInfo)
+	if len(secure.State.VerifiedChains) > 0 {
+		return nil
+	}
+	outside := s.api.CheckInside(caller.Addr, "set grpc.token_file or grpc.client_ca")
+	if outside != nil {
+		return status.Error(codes.PermissionDenied, outside.Detail)
 	}
 	return nil
 }

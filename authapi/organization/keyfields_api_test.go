@@ -138,11 +138,11 @@ func TestKeyFields_CloseWebSockets(t *testing.T) {
 		"networks": func(k *state.APIKey) { k.Networks = "192.0.2.0/24" },
 		"owner":    func(k *state.APIKey) { k.Owner = "cus_2" },
 	} {
-		e, _ := apitest.StartSocketGateway(t, nil)
+		e, _ := apitest.StartSocketGateway(t, func(c *authapi.Config, _ *authapi.Route) { apitest.TrustLoopback(c) })
 		secret, record := apitest.NewKey("events:read")
 		e.PutOrganization(record.OrganizationID, "")
 		e.Cluster.PutKey(record)
-		other := e.MustSocket(e.PutKey(func(k *state.APIKey) { k.Owner, k.Networks = "cus_1", "127.0.0.0/8" }, "events:read"))
+		other := e.MustSocket(e.PutKey(func(k *state.APIKey) { k.Owner, k.Networks = "cus_1", "6.6.6.0/24" }, "events:read"))
 		conn := e.MustSocket(secret)
 		change(&record)
 		e.Cluster.PutKey(record)

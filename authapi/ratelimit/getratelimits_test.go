@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -448,5 +449,29 @@ func TestGetRateLimits_ResetsOfOthers(t *testing.T) {
 	}
 	if owners["org_1"] != 10 || owners["org_2"] != 5 || owners["-"] != 1 || len(owners) != 3 {
 		t.Errorf("resets by customer: %v", owners)
+	}
+}
+
+func TestServeGubernator_OnlyInternalAddresses(t *testing.T) {
+	t.Parallel()
+	e, _ := newChecks(t, func(c *authapi.Config) { c.TrustedProxies = []netip.Prefix{apitest.TrustedPeer} })
+	const hit = `{"requests": [{"name": "n", "unique_key": "k", "hits": 1, "limit": 100, "duration": 60000}]}`
+	for peer, served := range apitest.Peers {
+		ln := apitest.ListenFor(t, peer)
+		go e.Server.ServeGubernator(ln) // Shutdown ends it
+		e.Addr = ln.Addr().String()
+		call := func(line, body string) apitest.Answer {
+			t.Helper()
+			a, err := e.Raw(fmt.Sprintf("%s HTTP/1.1\r\nHost: a\r\nX-Forwarded-For: 10.0.0.1\r\nContent-Length: %d\r\n\r\n%s", line, len(body), body))
+			if err != nil {
+				t.Fatal(err)
+			}
+			return a
+		}
+		a := call("POST /v1/GetRateLimits", hit)
+		if (a.Status == http.StatusOK) != served || (a.Status == http.StatusForbidden) == served {
+			t.Errorf("from %s: got %d %s; want it served: %t", peer, a.Status, a.Body, served)
+		}
+		e.Want(call("GET /v1/HealthCheck", ""), http.StatusOK, "")
 	}
 }

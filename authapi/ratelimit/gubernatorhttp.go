@@ -48,6 +48,10 @@ func (s *Service) gubernatorCall(c *edge.Call) error {
 		}
 		return writeProto(c, status, health)
 	}
+	outside := c.CheckInside("call the public port with a key that has the scope limits:check")
+	if outside != nil {
+		return outside
+	}
 	codec := gubernatorCodecs.Get().(*gubernatorCodec)
 	defer gubernatorCodecs.Put(codec)
 	return s.answerGubernator(c, codec, c.HTTP.Request.Body(), policy.Tenant{})

@@ -193,6 +193,8 @@ func convertedSettings(t *testing.T) map[string]arrival {
 		"usage.time_zone":         {"Europe/Berlin", ".Usage.Zone", "Europe/Berlin"},
 		"console.public":          {"false", ".Console.Off", true},
 		"limits.on_isolation":     {"available", ".Limits.Isolation", limiter.Available},
+		"http.proxy_protocol":     {"true", ".HTTP.ProxyProtocol", true},
+		"auth.invitations":        {"true", ".Auth.Invitations", true},
 		"auth.on_stale":           {"serve", ".Auth.ServeStale", true},
 		"auth.passwords":          {"false", ".Auth.NoPasswords", true},
 		"auth.registration":       {"open", ".Auth.RegistrationClosed", false},

@@ -48,7 +48,6 @@ var checks = []check{
 	{"a restart invalidates the certificate for peers", inForce((*Config).leaveFindings)},
 	{"public_url does not fit", inForce((*Config).publicURLFindings)},
 	{"a sign-in provider does not work", inForce(func(c *Config) []Finding { return trust.ProviderFindings(&c.OAuth) })},
-	{"a listener trusts every caller", inForce((*Config).listenerFindings)},
 	{"every user of this machine is an operator", inForce((*Config).operatorFindings)},
 	{"a route may surprise", inForce(func(c *Config) []Finding { return routes.Findings(c.Routes, c.APIHosts) })},
 	{"an empty list of credentials reads the default places", inForce(func(c *Config) []Finding { return routes.CredentialFindings(c.Routes) })},

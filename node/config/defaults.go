@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"slices"
 
 	"sluice/node/config/routes"
 	"sluice/node/tomlfile"
@@ -24,9 +25,14 @@ var editionDefaults = []closedDefault{
 	{"auth.max_session_age", `"0s"`, func(c *Config) bool { return c.Auth.MaxSessionAge == 0 }},
 }
 
+var closedDefaults = append(slices.Clip(editionDefaults),
+	closedDefault{"auth.invitations", "false", func(c *Config) bool { return c.Auth.Invitations != nil && !*c.Auth.Invitations }},
+	closedDefault{"http.proxy_protocol", "false", func(c *Config) bool { return len(c.HTTP.ACME.Names()) > 0 && !c.HTTP.passesTCP() }},
+)
+
 // OpenValues returns the settings that are more open than their defaults, each as "key = value".
 func OpenValues(c *Config) (written []string) {
-	for _, d := range editionDefaults {
+	for _, d := range closedDefaults {
 		if d.isOpen(c) {
 			written = append(written, d.key+" = "+d.open)
 		}

@@ -87,3 +87,25 @@ func TestUpgradeNotes_NameWhatIsLeftOut(t *testing.T) {
 		t.Errorf("after the cures, got %q", left)
 	}
 }
+
+func TestProxyProtocol_OnlyAWrittenFalseTrustsHeadersUnderACME(t *testing.T) {
+	t.Parallel()
+	const acme = "http.acme.domains = ['api.example.com']\n"
+	for text, want := range map[string]struct{ passesTCP, open bool }{
+		"": {}, "http.proxy_protocol = false": {}, "http.proxy_protocol = true": {},
+		acme: {passesTCP: true}, acme + "http.proxy_protocol = true": {passesTCP: true}, acme + "http.proxy_protocol = false": {open: true},
+	} {
+		file := loadText(t, text)
+		var shown strings.Builder
+		err := file.Show(&shown)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, c := range []Config{file, loadText(t, shown.String())} {
+			api, err := c.API(&c)
+			if err != nil || api.PassesTCP != want.passesTCP || (OpenValues(&c) != nil) != want.open {
+				t.Errorf("%q: got %t, the open values %q and %v; want %+v", text, api.PassesTCP, OpenValues(&c), err, want)
+			}
+		}
+	}
+}

@@ -69,6 +69,9 @@ func AccessDigests(c *Config) map[string]string {
 // normalAccess returns a copy in which accessKeys have one spelling for each meaning, and nothing that belongs to one machine.
 func (c *Config) normalAccess() Config {
 	n := c.forSettings()
+	if len(n.HTTP.ACME.Names()) == 0 {
+		n.HTTP.ProxyProtocol = new(n.HTTP.speaksProxyProtocol())
+	}
 	n.OnFailure = cmp.Or(n.OnFailure, "refuse")
 	n.TrustedProxies, n.NAT64Prefixes = normalPrefixes(n.TrustedProxies), normalPrefixes(n.NAT64Prefixes)
 	if len(n.APIHosts) > 0 {

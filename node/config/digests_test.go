@@ -78,7 +78,7 @@ func TestAccessDigests_NameTheChangedSetting(t *testing.T) {
 		var other reflect.Value
 		switch old := v.Interface().(type) {
 		case *bool:
-			other = reflect.ValueOf(new(old != nil && !*old))
+			other = reflect.ValueOf(new(old == nil || !*old))
 		case bool:
 			other = reflect.ValueOf(!old)
 		case []string:

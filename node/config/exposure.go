@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"sluice/authapi/policy/route"
-	"sluice/node/config/netname"
 	"sluice/node/internal/finding"
 	"sluice/node/issuers"
 	"sluice/node/logging"
@@ -25,10 +24,10 @@ func ExposureFindings(c *Config) (found []Finding) {
 			"public_url begins with http://, so passwords, tokens and one-time links cross the network unencrypted",
 			"set up HTTPS, and begin it with https:// (docs/operate/https.md)"))
 	}
-	if c.trustsTCPBalancer() && !c.HTTP.ProxyProtocol {
-		found = append(found, finding.New("http.proxy_protocol",
-			"http.acme needs a balancer that passes TCP on, and if that balancer is in trusted_proxies, clients can forge their addresses",
-			"set http.proxy_protocol = true, and let the balancer send that protocol (docs/operate/https.md#in-a-cluster)"))
+	if c.HTTP.passesTCP() && c.HTTP.ProxyProtocol == nil && len(c.TrustedProxies) > 0 {
+		found = append(found, finding.New("http.proxy_protocol", "trusted_proxies has no effect, because http.acme is on and http.proxy_protocol is not set",
+			"for a balancer that passes TCP on, set http.proxy_protocol = true; for a server that writes X-Forwarded-For itself, write false "+
+				"(docs/operate/https.md#in-a-cluster)"))
 	}
 	if c.RoutesDefault == "allow" {
 		found = append(found, finding.New("routes_default",
@@ -48,15 +47,6 @@ func privateHost(host string) bool {
 	}
 	labels := strings.Split(NormalDomain(host), ".")
 	return len(labels) == 1 || slices.Contains(privateDomains, labels[len(labels)-1])
-}
-
-// trustsTCPBalancer reports whether a cluster with automatic certificates trusts another machine. A single node needs no balancer,
-// so what it trusts may well be a server that relays sign-ins.
-func (c *Config) trustsTCPBalancer() bool {
-	several := len(c.InitialMembers) > 1 || c.InitialCount > 1 || len(c.Join) > 0
-	proxies, _ := netname.Prefixes(c.TrustedProxies) // validation reports a mistake
-	remote := slices.ContainsFunc(proxies, func(p netip.Prefix) bool { return !p.Addr().IsLoopback() })
-	return len(c.HTTP.ACME.Names()) > 0 && several && remote
 }
 
 // editableClaims are the objects that users write themselves at Auth0, Supabase and Clerk.

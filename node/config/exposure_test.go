@@ -36,12 +36,10 @@ func TestNotes_EndWithTheirCure(t *testing.T) {
 				"public_url = 'http://[::1]'", "public_url = 'http://sluice.default.svc'"},
 		},
 		"set http.proxy_protocol": {
-			[]string{acme + several + balancer},
-			[]string{acme + several + balancer + "http.proxy_protocol = true", acme + several, several + balancer,
-				acme + several + "trusted_proxies = ['127.0.0.1']"},
+			[]string{acme + several + balancer, acme + balancer, acme + "trusted_proxies = ['127.0.0.1']"},
+			[]string{acme + balancer + "http.proxy_protocol = true", acme + balancer + "http.proxy_protocol = false", acme + several, several + balancer},
 		},
-		"match no route":       {[]string{"routes_default = 'allow'"}, []string{"", "routes_default = 'deny'"}},
-		"set auth.invitations": {[]string{"auth.registration = 'open'"}, []string{"auth.invitations = true", "auth.registration = 'closed'"}},
+		"match no route": {[]string{"routes_default = 'allow'"}, []string{"", "routes_default = 'deny'"}},
 		"is also the audience": {
 			[]string{issuer + "audience = ['api', 'account']", provider + issuer + "audience = 'web'"},
 			[]string{provider + issuer + "audience = 'api'", issuer + "audience = 'account'\nrequire.azp = 'shop'",

@@ -2,12 +2,9 @@ package config
 
 import (
 	"fmt"
-	"net"
 	"slices"
 
 	"sluice/authapi"
-	"sluice/node/config/netname"
-	"sluice/node/internal/finding"
 	"sluice/node/logging"
 )
 
@@ -32,23 +29,6 @@ type DescriptorEntryConfig struct {
 
 // maxDescriptorRules bounds limits.descriptors; a tree of them is looked up, so that many cost no more than few.
 const maxDescriptorRules = 10_000
-
-// listenerFindings warns about listeners that trust every caller on the network.
-func (c *Config) listenerFindings() (found []Finding) {
-	open := func(address string) bool {
-		host, _, err := net.SplitHostPort(address)
-		return err == nil && !netname.Loopback(host)
-	}
-	if g := c.GRPC; open(g.Listen) && g.Token == "" && g.TokenFile == "" && g.ClientCA == "" {
-		found = append(found, finding.New("grpc.listen", "grpc.listen is "+g.Listen+", and whoever reaches it is trusted",
-			"set grpc.token_file or grpc.client_ca, or keep it in a private network"))
-	}
-	if address := c.Gubernator.Listen; open(address) {
-		found = append(found, finding.New("gubernator.listen", "gubernator.listen is "+address+", and whoever reaches it may spend from any of its limits",
-			"keep it in a private network"))
-	}
-	return found
-}
 
 // descriptors checks limits.descriptors.
 func (v *validator) descriptors() {

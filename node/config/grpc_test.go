@@ -47,17 +47,6 @@ unlimited = true
 	if err != nil || len(limits.Descriptors) != 2 || limits.Descriptors[0].Entries[1].Value != "/api/*" || !limits.Descriptors[1].Unlimited {
 		t.Errorf("descriptors %+v, %v", limits.Descriptors, err)
 	}
-	if notes := strings.Join(cfg.Notes(), "\n"); strings.Contains(notes, "grpc.listen") || strings.Contains(notes, "gubernator.listen") {
-		t.Errorf("notes of listeners on loopback: %s", notes)
-	}
-	cfg.GRPC.Listen, cfg.Gubernator.Listen = ":7103", "10.0.0.1:7104"
-	if notes := strings.Join(cfg.Notes(), "\n"); strings.Contains(notes, "grpc.listen") || !strings.Contains(notes, "gubernator.listen is 10.0.0.1:7104") {
-		t.Errorf("notes: %s", notes)
-	}
-	cfg.GRPC.TokenFile = ""
-	if notes := strings.Join(cfg.Notes(), "\n"); !strings.Contains(notes, "grpc.listen is :7103") {
-		t.Errorf("notes: %s", notes)
-	}
 	cfg.GRPC.Token = secret.Secret(secret.New())
 	var shown strings.Builder
 	if err := cfg.Show(&shown); err != nil || strings.Contains(shown.String(), string(cfg.GRPC.Token)) || !strings.Contains(shown.String(), "[grpc]") {

@@ -24,7 +24,7 @@ type HTTPConfig struct {
 	MaxConns      int               `toml:"max_connections"`
 	MaxConnsPerIP int               `toml:"max_connections_per_address"`
 	MaxHeader     int               `toml:"max_header_bytes"` // of a request's first line and headers
-	ProxyProtocol bool              `toml:"proxy_protocol"`   // connections of trusted proxies begin with a PROXY header
+	ProxyProtocol *bool             `toml:"proxy_protocol"`   // connections of trusted proxies begin with a PROXY header; see passesTCP for nil
 	TLSCert       string            `toml:"tls_cert"`         // PEM, with the chain; "" without ACME.Domains: plain HTTP
 	TLSKey        string            `toml:"tls_key"`          // PEM
 	HTTP2         bool              `toml:"http2"`            // HTTPS clients may use HTTP/2
@@ -51,7 +51,7 @@ var defaultHTTP = HTTPConfig{
 
 func (v *validator) http() {
 	h := v.c.HTTP
-	if h.ProxyProtocol && len(v.c.TrustedProxies) == 0 {
+	if h.speaksProxyProtocol() && len(v.c.TrustedProxies) == 0 {
 		v.fail("http.proxy_protocol", "applies only to trusted proxies, and %s is empty", v.also("trusted_proxies"))
 	}
 	v.between("http.read_timeout", h.ReadTimeout, tomlfile.Duration(100*time.Millisecond), tomlfile.Duration(time.Hour))
@@ -92,7 +92,15 @@ func (c *Config) http2Findings() []Finding {
 func (c HTTPConfig) applyTo(api *authapi.Config) {
 	api.ReadTimeout, api.WriteTimeout, api.IdleTimeout = c.ReadTimeout.D(), c.WriteTimeout.D(), c.IdleTimeout.D()
 	api.MaxConns, api.MaxConnsPerIP, api.MaxHeader = c.MaxConns, c.MaxConnsPerIP, c.MaxHeader
-	api.ProxyProtocol = c.ProxyProtocol
+	api.ProxyProtocol, api.PassesTCP = c.speaksProxyProtocol(), c.passesTCP()
+}
+
+func (c HTTPConfig) speaksProxyProtocol() bool { return c.ProxyProtocol != nil && *c.ProxyProtocol }
+
+// passesTCP reports whether trusted proxies are taken for balancers that pass TCP on, as http.acme needs them to. Only a written
+// `proxy_protocol = false` says that they write the forwarding headers themselves.
+func (c HTTPConfig) passesTCP() bool {
+	return len(c.ACME.Names()) > 0 && (c.ProxyProtocol == nil || *c.ProxyProtocol)
 }
 
 // CORSConfig says which web pages may call the API from a browser.

@@ -39,7 +39,7 @@ func within(at *atomic.Int64, now time.Time, d time.Duration) bool {
 func (ac *Acceptor) WatchPeer(h *header.Request, cl *Client, now time.Time) {
 	b, client := &ac.balancers, ac.namedClient(h)
 	switch {
-	case client != nil && isInternal(cl.peer):
+	case client != nil && isInternal(cl.peer) && !cl.blind:
 		b.suspected.Store(now.UnixNano())
 		name := b.peers[hashAddr(cl.peer)%outerSlots].add(cl.peer, uint32(maphash.Bytes(outerSeed, client)), balancerClients, now)
 		if name != "" && !within(&b.visited, now, warning.Lasts) {

@@ -17,6 +17,7 @@ type Client struct {
 	peer    netip.Addr // the other end of the connection
 	Addr    netip.Addr // the client as far as trusted proxies tell
 	Trusted bool       // peer is a trusted proxy
+	blind   bool       // peer is in the list of trusted proxies, but passes TCP on, so the client has written all headers
 	named   bool       // a trusted proxy has named Addr
 	relays  bool       // Addr is not trusted, and has named a further client
 	hop     []byte     // the list entry that names Addr, or nil; valid only during the request
@@ -28,6 +29,10 @@ type Client struct {
 func (ac *Acceptor) Client(ctx *fasthttp.RequestCtx, h *header.Request) Client {
 	cl := ac.Direct(ctx)
 	if !ac.isTrusted(remoteOf(ctx)) {
+		return cl
+	}
+	if ac.cfg.HTTP.PassesTCP && lacksProxyHeader(ctx) {
+		cl.blind = true
 		return cl
 	}
 	cl.Trusted = true
@@ -140,6 +145,13 @@ func remoteOf(ctx *fasthttp.RequestCtx) netip.Addr {
 	return peerAddr(ctx.RemoteAddr())
 }
 
+// lacksProxyHeader reports whether a request has come on a connection for which no PROXY header names a source. A check over gRPC
+// has no such connection.
+func lacksProxyHeader(ctx *fasthttp.RequestCtx) bool {
+	c := carrierOf(ctx.Conn())
+	return c != nil && c.client.Load() == nil
+}
+
 // peerAddr returns the IP address of a peer, or 0.0.0.0 if it has none, as on a Unix socket.
 func peerAddr(addr net.Addr) netip.Addr {
 	if tcp, ok := addr.(*net.TCPAddr); ok {
@@ -210,5 +222,5 @@ func isPort(b []byte) bool {
 
 // Detached returns a copy that holds no bytes of the request, and so may outlive it.
 func (cl *Client) Detached() Client {
-	return Client{peer: cl.peer, Addr: cl.Addr, Trusted: cl.Trusted, named: cl.named, relays: cl.relays}
+	return Client{peer: cl.peer, Addr: cl.Addr, Trusted: cl.Trusted, blind: cl.blind, named: cl.named, relays: cl.relays}
 }

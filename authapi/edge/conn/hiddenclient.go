@@ -2,6 +2,8 @@ package conn
 
 import (
 	"bytes"
+	"net"
+	"net/http"
 	"net/netip"
 	"slices"
 
@@ -17,12 +19,15 @@ const (
 	SilentProxy                 // it is trusted, and names no client
 	UntrustedProxy              // it is not trusted, and forwards for others
 	OfficeProxy                 // an untrusted peer with a public address, which names only clients with internal addresses
+	TCPProxy                    // it is trusted, but passes TCP on without a PROXY header that names the client
 )
 
 // HidingProxy returns the kind of proxy that cl.Addr belongs to. relayed means that the peer is Envoy's, and that h has Envoy's additions.
 // It allocates nothing.
 func (ac *Acceptor) HidingProxy(h *header.Request, cl *Client, relayed bool) Proxy {
 	switch {
+	case cl.blind:
+		return TCPProxy
 	case cl.Trusted && (!cl.named || ac.ListsProxy(cl.Addr)):
 		return SilentProxy
 	case cl.Trusted && (!cl.relays || !isInternal(cl.Addr)): // an office's proxy is the client of the trusted one
@@ -40,6 +45,11 @@ func (ac *Acceptor) HidingProxy(h *header.Request, cl *Client, relayed bool) Pro
 	return UntrustedProxy
 }
 
+// ShowsNoProxy reports whether a request comes from inside a wide entry of TrustedProxies, and has no forwarding header.
+func (ac *Acceptor) ShowsNoProxy(h *header.Request, cl *Client) bool {
+	return cl.Trusted && !ac.ListsProxy(cl.Addr) && !hasForwardingHeader(h)
+}
+
 // ListsProxy reports whether TrustedProxies has addr as a single address. An address inside a wider network may be a client's.
 func (ac *Acceptor) ListsProxy(addr netip.Addr) bool {
 	return slices.Contains(ac.cfg.HTTP.TrustedProxies, netip.PrefixFrom(addr, addr.BitLen()))
@@ -51,6 +61,17 @@ var sharedAddresses = netip.MustParsePrefix("100.64.0.0/10")
 // isInternal reports whether addr cannot be reached from the internet.
 func isInternal(addr netip.Addr) bool {
 	return addr.IsPrivate() || !addr.IsGlobalUnicast() || sharedAddresses.Contains(addr)
+}
+
+// CheckInside returns nil if a peer may use a listener that asks for no credential: its address is internal, or a trusted proxy's.
+// cure is what another peer can do.
+func (ac *Acceptor) CheckInside(peer net.Addr, cure string) *web.Problem {
+	addr := peerAddr(peer)
+	if isInternal(ac.Untranslated(addr)) || ac.isTrusted(addr) {
+		return nil
+	}
+	return web.NewProblem(http.StatusForbidden, "forbidden",
+		"without a credential, this listener serves only internal addresses and trusted_proxies, and "+addr.String()+" is neither: "+cure)
 }
 
 // furtherClients reports whether cl.Addr has named other clients than itself, and whether one of them has a public address.

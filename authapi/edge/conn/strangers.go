@@ -46,7 +46,7 @@ func (ac *Acceptor) NoteUntrusted(ctx *fasthttp.RequestCtx, h *header.Request) {
 		if source, ok := sourceOf(&line); ok {
 			ac.strangers[source].Add(1)
 			ac.cfg.Warnings.Report(warning.UntrustedHeaders, "", func() []any {
-				return []any{"address", remoteOf(ctx).String(), "header", string(line.Name), "setting", "trusted_proxies"}
+				return []any{"address", remoteOf(ctx).String(), "header", string(line.Name), "setting", ac.settingFor(remoteOf(ctx))}
 			})
 			return
 		}
@@ -75,15 +75,20 @@ func isProxyHeader(first []byte) bool {
 	return bytes.HasPrefix(first, proxyVersion1) || bytes.HasPrefix(first, proxyVersion2)
 }
 
+// settingFor returns the setting that keeps a peer from naming its client.
+func (ac *Acceptor) settingFor(peer netip.Addr) string {
+	if ac.isTrusted(peer) {
+		return "http.proxy_protocol"
+	}
+	return "trusted_proxies"
+}
+
 // noteProxyHeader counts an unexpected PROXY header.
 func (ac *Acceptor) noteProxyHeader(from net.Addr) {
-	peer, setting := peerAddr(from), "trusted_proxies"
-	if ac.isTrusted(peer) {
-		setting = "http.proxy_protocol"
-	}
+	peer := peerAddr(from)
 	ac.strangers[sourceProxyProtocol].Add(1)
 	ac.cfg.Warnings.Report(warning.UnexpectedProxyProtocol, "", func() []any {
-		return []any{"address", peer.String(), "header", "PROXY protocol", "setting", setting}
+		return []any{"address", peer.String(), "header", "PROXY protocol", "setting", ac.settingFor(peer)}
 	})
 }
 

@@ -74,7 +74,6 @@ var checkSamples = map[string]checkSample{
 		file: "[oauth.providers.apple]\nissuer = 'https://appleid.apple.com'\nclient_id = 'a'\nclient_secret = 'b'\nauth_url = 'https://127.0.0.1:1'\n" +
 			"token_url = 'https://127.0.0.1:1'\nuserinfo_url = 'https://127.0.0.1:1'\njwks_url = 'https://127.0.0.1:1'",
 	},
-	"a listener trusts every caller":            {says: "whoever reaches it is trusted", file: "grpc.listen = ':0'"},
 	"every user of this machine is an operator": {says: "can take over any account", file: "restrict_local_operators = false"},
 	"a route may surprise":                      {says: "proxies log queries", live: sampleRoute + "credentials = ['query:key']"},
 	"routes turn the console off": {
@@ -91,7 +90,7 @@ var checkSamples = map[string]checkSample{
 		live: sampleRoute + "[[routes]]\npath = '/'\nrules = [{ methods = ['*'], scopes = ['admin:write'] }]\n",
 	},
 	"strangers can get in": {
-		says: "can add any user to an organization", file: "auth.registration = 'closed'", live: "auth.registration = 'open'",
+		says: "create a key with any limit", file: "limits.key_ceiling.exempt_environments = ['test']", live: "auth.registration = 'open'",
 	},
 	"accounts have other scopes than it seems": {
 		says: "Sluice knows no such resource", live: "scopes.self_service = ['nothing:read']",
