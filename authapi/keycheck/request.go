@@ -21,6 +21,8 @@ type sent struct {
 	cost      int64
 	dryRun    bool
 	hasCost   bool
+	// An empty scope or route is a mistake. It must not switch a check off.
+	hasScope, hasRoute bool
 	// route and method are nil if they are absent or empty. They may point into the body.
 	route, method []byte
 	tag           string
@@ -37,8 +39,14 @@ func (q *sent) setIP(text []byte) {
 }
 
 func (r *Request) sent() sent {
-	q := sent{scope: r.Scope, ipIsProxy: r.IPIsProxy, dryRun: r.DryRun, tag: r.Tag, hold: r.Hold, ttl: r.TTLSeconds}
-	q.route, q.method = append(q.route, r.Route...), append(q.method, r.Method...)
+	q := sent{ipIsProxy: r.IPIsProxy, dryRun: r.DryRun, tag: r.Tag, hold: r.Hold, ttl: r.TTLSeconds}
+	q.method = append(q.method, r.Method...)
+	if r.Scope != nil {
+		q.scope, q.hasScope = *r.Scope, true
+	}
+	if r.Route != nil {
+		q.route, q.hasRoute = append(q.route, *r.Route...), true
+	}
 	q.setIP([]byte(r.IP))
 	if r.Credential != nil {
 		q.raw = []byte(*r.Credential)
@@ -140,7 +148,8 @@ func (x *exchange) scanField(q *sent, name []byte) (bit int, ok bool) {
 		q.raw, ok = x.Quoted()
 		return 1, ok
 	case "scope":
-		return 2, x.Word("null") || x.scanInterned(&q.scope)
+		q.hasScope = !x.Word("null")
+		return 2, !q.hasScope || x.scanInterned(&q.scope)
 	case "ip":
 		return 4, x.Word("null") || x.scanIP(q)
 	case "cost":
@@ -149,7 +158,8 @@ func (x *exchange) scanField(q *sent, name []byte) (bit int, ok bool) {
 	case "dry_run":
 		return 16, x.scanBool(&q.dryRun)
 	case "route":
-		return 32, x.Word("null") || x.scanBytes(&q.route)
+		q.hasRoute = !x.Word("null")
+		return 32, !q.hasRoute || x.scanBytes(&q.route)
 	case "method":
 		return 64, x.Word("null") || x.scanBytes(&q.method)
 	case "tag":

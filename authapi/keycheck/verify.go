@@ -27,11 +27,11 @@ import (
 // Request asks about one credential.
 type Request struct {
 	Credential *string `json:"credential"`
-	Scope      string  `json:"scope,omitempty"` // several are separated by spaces
+	Scope      *string `json:"scope,omitempty"` // several are separated by spaces
 	Cost       *int64  `json:"cost,omitempty" web:"amount"`
 	DryRun     bool    `json:"dry_run,omitempty"`
 	IP         string  `json:"ip,omitempty"`    // of the service's client
-	Route      string  `json:"route,omitempty"` // the name of the route whose rules, cost and policies apply
+	Route      *string `json:"route,omitempty"` // the name of the route whose rules, cost and policies apply
 	Method     string  `json:"method,omitempty"`
 	Tag        string  `json:"tag,omitempty"` // for usage reports and prices
 	// Hold is set aside in place of Cost, until the hold is settled or TTLSeconds have passed.
@@ -100,7 +100,7 @@ func (q *check) prepare(c *edge.Call, trusted bool) (wrong []web.FieldError) {
 	if q.raw == nil {
 		add("credential", "is required: an API key or an access token")
 	}
-	if q.scope != "" && !validScopes(q.scope) {
+	if q.hasScope && !validScopes(q.scope) {
 		add("scope", "must be a scope, or several separated by spaces")
 	}
 	if q.hasCost && (q.cost < 1 || q.cost > policy.MaxCost) {
@@ -152,8 +152,11 @@ func (q *check) findRule() (field, detail string) {
 	if q.method != nil && !route.PlainMethod(q.method) {
 		return "method", "must be an HTTP method in capitals, such as GET"
 	}
-	if q.route == nil {
+	if !q.hasRoute {
 		return "", ""
+	}
+	if q.route == nil {
+		return "route", "must not be empty: name a route, or leave the field out to ask only about the credential"
 	}
 	r := q.Settings.Route(q.route)
 	if r == nil {

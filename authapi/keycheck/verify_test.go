@@ -22,7 +22,10 @@ func TestKeyVerify_DecidesLikeTheCheck(t *testing.T) {
 	})
 	const ip = "::ffff:127.0.0.9"
 	token := e.KeyToken(key, "") // spends 1
-	for _, wrong := range []object{{}, {"credential": "x", "cost": 0}, {"credential": "x", "ip": "a"}, {"credential": "x", "scope": " "}} {
+	for _, wrong := range []object{
+		{}, {"credential": "x", "cost": 0}, {"credential": "x", "ip": "a"}, {"credential": "x", "scope": " "},
+		{"credential": "x", "scope": ""}, {"credential": "x", "route": ""}, {"credential": "x", "route": "", "hold": nil},
+	} {
 		e.Want(e.Send("POST", apitest.KeyVerifyPath, by, wrong), 422, "invalid_input")
 		e.Want(e.Send("POST", apitest.KeyVerifyPath+"-many", by, object{"checks": []object{{"credential": token, "ip": ip}, wrong}}), 422, "invalid_input")
 	}
@@ -186,7 +189,7 @@ func TestKeyVerify_SpendsNoStrangersAddress(t *testing.T) {
 		e.VerifyKey(key, object{"credential": key, "ip": ip})
 	}
 	spend(apitest.SecretOf(e.KeyWith(p.Token, p.Org, nil)))
-	e.Want(e.Send("GET", "/api/v1/auth/verify", "", nil, apitest.ForwardedFor, ip), 200, "")
+	e.Want(e.Send("GET", "/api/v1/health", "", nil, apitest.ForwardedFor, ip), 200, "")
 	spend(e.PutKey(nil, "*")) // an introspector's word counts for all
-	e.Want(e.Send("GET", "/api/v1/auth/verify", "", nil, apitest.ForwardedFor, ip), 429, "rate_limit_exceeded")
+	e.Want(e.Send("GET", "/api/v1/health", "", nil, apitest.ForwardedFor, ip), 429, "rate_limit_exceeded")
 }

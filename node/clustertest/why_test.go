@@ -365,7 +365,10 @@ func (h *history) begin(m *nodetest.Member, c historyCaller, query string) *http
 			path += "&scope=" + c.scope
 		}
 	case "service":
-		check := map[string]any{"credential": c.secret, "route": c.route, "method": c.method, "scope": c.scope, "ip": c.address}
+		check := map[string]any{"credential": c.secret, "route": c.route, "method": c.method, "ip": c.address}
+		if c.scope != "" {
+			check["scope"] = c.scope
+		}
 		if c.cost == heldCost {
 			check["hold"], check["ttl_seconds"] = c.cost, 3000
 		} else if c.cost > 0 {

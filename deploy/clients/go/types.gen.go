@@ -470,10 +470,10 @@ type KeyCheck struct {
 	// Method The HTTP method of the client's request, in capitals. It is required if the route's rules differ by method. Without it, policies with `methods` all count.
 	Method string `json:"method,omitzero"`
 
-	// Route The name of a configured route. Its rules, cost, policies and fixed prices then apply. Without it, policies with `routes` count nothing.
+	// Route The name of a configured route. It must not be empty. The route's rules, cost, policies and fixed prices then apply. Without it, policies with `routes` count nothing.
 	Route string `json:"route,omitzero"`
 
-	// Scope Required scopes, separated by spaces.
+	// Scope Required scopes, separated by spaces. It must not be empty.
 	Scope string `json:"scope,omitzero"`
 
 	// Tag A label for usage reports, such as a model's name, of up to 100 bytes. With `route`, it also chooses among a policy's `prices`.

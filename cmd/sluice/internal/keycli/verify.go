@@ -26,7 +26,10 @@ func (c *keyVerifyCommand) Run(ctx context.Context, env shell.Env) error {
 	if err != nil {
 		return err
 	}
-	req := keycheck.Request{Credential: &text, Scope: strings.Join(c.Scope, " "), IP: c.IP, Cost: c.Cost, DryRun: c.Cost == nil}
+	req := keycheck.Request{Credential: &text, IP: c.IP, Cost: c.Cost, DryRun: c.Cost == nil}
+	if len(c.Scope) > 0 {
+		req.Scope = new(strings.Join(c.Scope, " "))
+	}
 	if adminclient.APIKey(env) == "" { // a sign-in cannot verify
 		c.caller = adminclient.OperatorFirst
 	}

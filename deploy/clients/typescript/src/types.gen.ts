@@ -418,7 +418,7 @@ export interface components {
         KeyCheck: {
             /** @description An API key or an access token. */
             credential: string;
-            /** @description Required scopes, separated by spaces. */
+            /** @description Required scopes, separated by spaces. It must not be empty. */
             scope?: string;
             /** @description The units to spend. The default is 1, or the cost of `route`. It can only raise a route's cost. If the request has balances or policies that read a cost from the response, only those charge it. */
             cost?: number;
@@ -428,7 +428,7 @@ export interface components {
             ip?: string;
             /** @description Whether `ip` is the address of a proxy, and not of its client. A route or a key with `allowed_networks` then refuses the request. Nodes before 0.12.0 reject this field. */
             ip_is_proxy?: boolean;
-            /** @description The name of a configured route. Its rules, cost, policies and fixed prices then apply. Without it, policies with `routes` count nothing. */
+            /** @description The name of a configured route. It must not be empty. The route's rules, cost, policies and fixed prices then apply. Without it, policies with `routes` count nothing. */
             route?: string;
             /** @description The HTTP method of the client's request, in capitals. It is required if the route's rules differ by method. Without it, policies with `methods` all count. */
             method?: string;
