@@ -25,6 +25,7 @@ const (
 	asPreflight         variant = "preflight"
 	withInventedAddress variant = "invented_address"
 	withOtherHost       variant = "other_host"
+	withForgedHost      variant = "forged_host"
 )
 
 const (

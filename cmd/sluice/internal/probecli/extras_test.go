@@ -89,6 +89,27 @@ func TestOtherHosts(t *testing.T) {
 	}
 }
 
+func TestOtherHosts_ForgeTheHostAtAnOpenOne(t *testing.T) {
+	for body, want := range map[string]int{"orders": 1, "home": 0} {
+		tr := refusedTrial(t, "http://api.example/orders", requestlog.ProbeRecord{Status: 401, Route: "api"})
+		tr.planOtherHosts()
+		respond(tr.keyed, 200, "orders")
+		respond(tr.otherHosts[0], 403, "")
+		if forged := tr.planForgedHost(); forged != nil {
+			t.Fatalf("got %v, want no request while every other host is refused", forged)
+		}
+		respond(tr.otherHosts[0], 200, "home")
+		forged := tr.planForgedHost()[0]
+		if sent := new(sender).build(forged, ""); sent.Host != unknownHost || sent.Header.Get("X-Forwarded-Host") != "api.example" {
+			t.Errorf("got the host %s and the headers %v, want the guarded host only in X-Forwarded-Host", sent.Host, sent.Header)
+		}
+		respond(forged, 200, body)
+		if findings, _ := judgeOtherHosts([]*trial{tr}); len(findings) != want {
+			t.Errorf("with the body %q: got %v, want %d findings", body, findings, want)
+		}
+	}
+}
+
 func TestOtherHosts_AreThoseWithARouteForThePath(t *testing.T) {
 	trials, err := plan([]*url.URL{{Scheme: "http", Host: "api.example:8000", Path: "/orders"}}, []adminapi.ProbeRoute{
 		{Name: "a", Host: "api.example", Path: "/"}, {Name: "b", Host: "www.example", Path: "/"}, {Name: "c", Host: "www.example", Path: "/orders"},

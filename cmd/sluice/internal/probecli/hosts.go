@@ -43,6 +43,19 @@ func (t *trial) planOtherHosts() {
 	}
 }
 
+// planForgedHost adds a request that names the URL's host only in X-Forwarded-Host, and returns it. An application that trusts its proxy
+// may serve that host. The request needs another host that has passed without a key, so the result may be empty.
+func (t *trial) planForgedHost() []*request {
+	i := slices.IndexFunc(t.otherHosts, func(r *request) bool { return mayHavePassed(r) && !t.gotGuardedPage(r) })
+	if i < 0 {
+		return nil
+	}
+	r := newRequest(t.keyless.target, noKey, withForgedHost)
+	r.Host = t.otherHosts[i].Host
+	t.otherHosts = append(t.otherHosts, r)
+	return []*request{r}
+}
+
 // gotGuardedPage reports whether r got the same body as the GET with the key.
 func (t *trial) gotGuardedPage(r *request) bool {
 	return r.succeeded() && r.body.text != "" && t.keyed != nil && t.keyed.succeeded() && r.body.equals(t.keyed.body)
@@ -68,11 +81,15 @@ func (t *trial) hiddenByLimit(r *request) bool {
 func judgeOtherHosts(trials []*trial) (findings []finding, doubts []string) {
 	const cure = "Name the site in your proxy's file, with sluice_site or X-Forwarded-Site (docs/protect/proxies.md#several-hosts). " +
 		"If no node has a record of the request, another server of your proxy leads to the application without a check."
-	var open, unclear, limited, untried []string
+	var open, forged, unclear, limited, untried []string
 	for _, t := range trials {
 		for _, r := range t.otherHosts {
 			name := r.URL + " with Host: " + r.Host
 			switch {
+			case r.Variant == withForgedHost:
+				if t.gotGuardedPage(r) {
+					forged = append(forged, name)
+				}
 			case t.gotGuardedPage(r):
 				open = append(open, name)
 			case mayHavePassed(r):
@@ -88,6 +105,13 @@ func judgeOtherHosts(trials []*trial) (findings []finding, doubts []string) {
 	if open != nil {
 		problem := "a request without a key gets the same body from these URLs as one with the key, if it names another host"
 		findings = []finding{{Code: "open_to_other_host", Problem: problem, Cure: cure, Cases: open}}
+	}
+	if forged != nil {
+		findings = append(findings, finding{
+			Code: "open_to_forged_host", Cases: forged,
+			Problem: "a request for another host gets the guarded body from these URLs without a key, if it names the guarded host in X-Forwarded-Host",
+			Cure:    "Make your proxy replace a client's X-Forwarded-Host with the host that it has checked, as the shipped files do.",
+		})
 	}
 	note := func(cases []string, text string) {
 		if cases != nil {

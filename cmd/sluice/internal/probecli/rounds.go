@@ -20,7 +20,7 @@ import (
 const (
 	parallel = 4
 	// After the first round, a trial has up to six marked requests, and then its other hosts. A node has room for two records of each.
-	trialsPerRound = requestlog.MaxProbeRecords / (max(6, maxOtherHosts) * 2)
+	trialsPerRound = requestlog.MaxProbeRecords / (max(6, maxOtherHosts+1) * 2)
 )
 
 // prober sends requests in rounds, because the records of the first round decide which extra requests follow.
@@ -62,6 +62,7 @@ func probe(ctx context.Context, admin *adminclient.Client, site *sender, urls []
 	sendHosts := func(t *trial) {
 		t.planOtherHosts()
 		p.send(sending, t.otherHosts...)
+		p.send(sending, t.planForgedHost()...)
 	}
 	if err := p.rounds(ctx, trials, func(some []*trial) { each(some, sendHosts) }); err != nil {
 		return nil, err

@@ -77,6 +77,8 @@ func (s *sender) build(r *request, marker string) *http.Request {
 		out.Method = http.MethodOptions
 		out.Header.Set("Origin", inventedOrigin)
 		out.Header.Set("Access-Control-Request-Method", http.MethodGet)
+	case withForgedHost:
+		out.Header.Set("X-Forwarded-Host", r.url.Host)
 	case withInventedAddress: // a node reads one of the two
 		out.Header.Set("X-Forwarded-For", inventedAddress)
 		out.Header.Set("Forwarded", "for="+inventedAddress)
