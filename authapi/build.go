@@ -47,7 +47,7 @@ func build(cfg Config) (*Server, error) {
 	}
 	set.UseIssuers(cfg.Issuers)
 	set.UseSelfService(cfg.SelfServiceScopes)
-	set.CompareSites(cfg.RoutesDefaultAllow)
+	set.CompareSites(cfg.NoPreflights)
 	if err := checkClaimLimits(cfg.Limit.Policies, cfg.Issuers); err != nil {
 		return nil, err
 	}

@@ -53,7 +53,7 @@ func TestConsole_SessionsWithoutCookieSessions(t *testing.T) {
 		t.Errorf("another origin gets the CSRF token: %s", a.Body)
 	}
 	e.Want(e.Browse(j, "GET", "/api/v1/auth/me", ""), 401, "authentication_required")
-	if a := call("GET", "/api/v1/auth/verify", ""); a.Header.Get("X-Auth-Method") != "anonymous" {
+	if a := call("GET", "/api/v1/auth/verify", ""); a.Status != 401 {
 		t.Errorf("the forward-auth check took the console's cookie: %v", a.Header)
 	}
 	if e.Want(call("POST", "/api/v1/auth/logout", ""), 204, ""); len(j) != 0 {
@@ -138,7 +138,7 @@ func TestConsole_ReadsHaveTheirOwnLimit(t *testing.T) {
 		"a key":               call("GET", "/api/v1/auth/me", "", "X-API-Key", key),
 		"a wrong token":       call("GET", "/api/v1/auth/me", "", "Authorization", "Bearer wrong"),
 		"a key in the cookie": e.Do("GET", "/api/v1/auth/me", "", "X-Session-Mode", "console", "Cookie", "sluice-console="+key),
-		"a check":             call("GET", "/api/v1/auth/verify", ""),
+		"a check":             call("GET", "/api/v1/auth/verify", "", "X-API-Key", key),
 		"an open route":       call("GET", "/api/v1/health", ""),
 	} {
 		if a.Status != 429 {

@@ -43,7 +43,7 @@ func ExampleNew() {
 	}()
 
 	for range 3 {
-		response, err := http.Get("http://" + listener.Addr().String() + "/api/v1/auth/verify")
+		response, err := http.Get("http://" + listener.Addr().String() + "/api/v1/health")
 		if err != nil {
 			log.Fatal(err)
 		}

@@ -42,7 +42,7 @@ func (s *Server) SetLive(cfg LiveConfig) error {
 	if err != nil {
 		return fmt.Errorf("configure api: %w", err)
 	}
-	next.CompareSites(s.cfg.RoutesDefaultAllow)
+	next.CompareSites(s.cfg.NoPreflights)
 	if cfg.RegistrationClosed != nil {
 		s.accounts.SetRegistrationClosed(*cfg.RegistrationClosed)
 	}

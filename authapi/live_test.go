@@ -42,7 +42,7 @@ func TestSetLive_Limits(t *testing.T) {
 		e.Want(e.Verify("X-API-Key", key), 200, "")
 	}
 	e.WantLeft(e.Verify("Authorization", bearer), 200, "user=99")
-	e.WantLeft(e.Verify(), 200, "anonymous=9")
+	e.WantLeft(e.Visit(), 200, "anonymous=9")
 	setLive(e, func(c *authapi.LiveConfig) {
 		c.Limit.APIKey, c.Limit.User, c.Limit.Anonymous = apitest.Rule(5), apitest.Rule(2), apitest.Rule(50)
 		c.Limit.Policies = []authapi.Policy{{Name: "day", By: []authapi.Dimension{authapi.ByKey}, Rule: apitest.Window(1, 86_400)}}
@@ -51,7 +51,7 @@ func TestSetLive_Limits(t *testing.T) {
 	e.WantLeft(e.Verify("X-API-Key", key), 429, "api_key=1 day=0")
 	e.WantLeft(e.Verify("Authorization", bearer), 200, "user=0")
 	e.WantLeft(e.Verify("Authorization", bearer), 429, "user=0")
-	e.WantLeft(e.Verify(), 200, "anonymous=48")
+	e.WantLeft(e.Visit(), 200, "anonymous=48")
 	setLive(e, func(c *authapi.LiveConfig) {
 		c.Limit.Plans = map[string]limiter.Rule{"gold": apitest.Rule(1000)}
 	})
@@ -90,7 +90,7 @@ func TestSetLive_RefusedChangesNothing(t *testing.T) {
 			t.Errorf("got %v, want something about %q", err, want)
 		}
 	}
-	e.WantLeft(e.Verify(), 200, "anonymous=9")
+	e.WantLeft(e.Visit(), 200, "anonymous=9")
 }
 
 // Counters go on under a policy's name, come with a new one and go with one that is gone; a shadow policy that is enforced
@@ -275,7 +275,7 @@ func TestSetLive_WhileARequestIsAdmitted(t *testing.T) {
 	during := func(swap func()) { limits.swap.Store(&swap) }
 	set(10, 10)()
 	during(set(5, 10))
-	e.WantLeft(e.Verify(), 200, "anonymous=4")
+	e.WantLeft(e.Visit(), 200, "anonymous=4")
 	during(set(6, 10, "files:read"))
 	e.Want(e.Do("GET", "/files/1", ""), 401, "authentication_required")
 	during(set(7, 10))
@@ -286,7 +286,7 @@ func TestSetLive_WhileARequestIsAdmitted(t *testing.T) {
 	during(set(8, 10))
 	e.Want(e.Do("GET", "/nowhere", ""), 404, "not_found")
 	during(set(0, 10))
-	e.WantLeft(e.Verify(), 429, "anonymous=0")
+	e.WantLeft(e.Visit(), 429, "anonymous=0")
 	during(set(1000, 10))
 	e.WantLeft(e.Do("GET", "/openapi.json", ""), 200, "documents=599")
 

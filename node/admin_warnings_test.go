@@ -187,18 +187,14 @@ func TestWarnings_EachRowBeginsAndEnds(t *testing.T) {
 				n.chat("/chat/strict", true, 422)
 			}
 		}},
-		warning.NegativeCost:     {subject: "route chat", provoke: func(n *warnedNode) { n.chat("/chat/negative", false, 200) }},
-		warning.MissedTag:        {provoke: func(n *warnedNode) { n.chat("/chat/untagged", false, 200) }},
-		warning.NoFinalCost:      {provoke: func(n *warnedNode) { n.chat("/chat", false, 200) }},
-		warning.WrongHeader:      {subject: "(127.0.0.1)", provoke: request("GET /app", "X-Real-IP: 192.0.2.1")},
-		warning.LoopbackClient:   {provoke: request("GET /app", forwarded+"192.0.2.1, ::1")},
-		warning.OuterProxy:       {subject: "203.0.113.80", provoke: visitors(", 203.0.113.80")},
-		warning.CheckWithoutURI:  {provoke: request(verify, "X-Original-URI: /app")},
-		warning.CheckWithoutURL:  {provoke: request(verify + "/nginx")},
-		warning.CheckWithoutSite: {subject: "127.0.0.1 (for api.example)", provoke: request(verify, "X-Forwarded-Uri: /site", "X-Forwarded-Host: www.example")},
-		warning.SiteWithoutRoute: {
-			subject: "127.0.0.1 (for api.example)", provoke: request(verify, "X-Forwarded-Uri: /site", "X-Forwarded-Host: api.example", "X-Forwarded-Site: localhost"),
-		},
+		warning.NegativeCost:    {subject: "route chat", provoke: func(n *warnedNode) { n.chat("/chat/negative", false, 200) }},
+		warning.MissedTag:       {provoke: func(n *warnedNode) { n.chat("/chat/untagged", false, 200) }},
+		warning.NoFinalCost:     {provoke: func(n *warnedNode) { n.chat("/chat", false, 200) }},
+		warning.WrongHeader:     {subject: "(127.0.0.1)", provoke: request("GET /app", "X-Real-IP: 192.0.2.1")},
+		warning.LoopbackClient:  {provoke: request("GET /app", forwarded+"192.0.2.1, ::1")},
+		warning.OuterProxy:      {subject: "203.0.113.80", provoke: visitors(", 203.0.113.80")},
+		warning.CheckWithoutURI: {provoke: request(verify, "X-Original-URI: /app")},
+		warning.CheckWithoutURL: {provoke: request(verify + "/nginx")},
 		warning.RefusedPreflight: {
 			subject: "route app from https://page.example", provoke: request("OPTIONS /app", "Origin: https://page.example", "Access-Control-Request-Method: GET"),
 		},
@@ -248,7 +244,7 @@ func TestWarnings_ASilentProxyExplainsARefusal(t *testing.T) {
 	n := startWarnedNode(t, "127.0.0.1/32")
 	n.apply(1, "[limits.anonymous]\nlimit = 0\n")
 	n.want(warning.WrongHeader, "", false)
-	n.send("GET /api/v1/auth/verify")
+	n.send("GET /api/v1/health")
 	n.want(warning.WrongHeader, "127.0.0.1", true)
 	var answer explain.Answer
 	nodetest.Exchange(t, "POST", nodetest.AdminURL(n.Member)+"/why", "", explain.Question{Subject: "127.0.0.1"}, &answer, http.StatusOK)

@@ -32,7 +32,7 @@ func TestClock_AheadForAMoment_Long(t *testing.T) {
 			}
 			nodetest.WaitServes(t, "before", c.Members[i].Node)
 			clocks[i].Set(tt.ahead)
-			url := "http://" + c.Members[i].Node.HTTPAddr().String() + "/api/v1/auth/verify"
+			url := "http://" + c.Members[i].Node.HTTPAddr().String() + "/api/v1/health"
 			for end := time.Now().Add(3 * time.Second); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
 				nodetest.Send(t, http.MethodGet, url, "", nil)
 			}

@@ -162,7 +162,7 @@ func TestGRPC_CountsWithHTTP(t *testing.T) {
 	passed := 0
 	for i := range 80 {
 		if i%2 == 0 {
-			resp, err := client.Get("http://" + c.Members[i%3].Node.HTTPAddr().String() + "/api/v1/auth/verify")
+			resp, err := client.Get("http://" + c.Members[i%3].Node.HTTPAddr().String() + "/api/v1/health")
 			if err != nil {
 				t.Fatal(err)
 			}

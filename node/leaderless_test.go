@@ -74,7 +74,7 @@ func TestStart_WithoutLeader_Long(t *testing.T) {
 		n := startWithout("state")
 		url := nodetest.PublicURL(m)
 		nodetest.WaitFor(t, "the node serves", func() error { return answers(url+"/readyz?noleader&verbose", 200) })
-		if err := errors.Join(answers(url+"/api/v1/auth/verify", 200), answers(url+"/readyz", 503), answers(url+"/readyz?noleader&fresh", 503),
+		if err := errors.Join(answers(url+"/api/v1/auth/verify", 401), answers(url+"/readyz", 503), answers(url+"/readyz?noleader&fresh", 503),
 			answers("http://"+n.AdminAddr().String()+"/readyz?noleader", 200)); err != nil {
 			t.Error(err)
 		}

@@ -50,7 +50,7 @@ func holdRequests(t *testing.T, probesWithin time.Duration) {
 		body                     any
 	}{
 		{"GET", "/api/v1/auth/me", p.Token, nil},
-		{"GET", "/api/v1/auth/verify", "", nil},
+		{"GET", "/api/v1/health", "", nil},
 		{"GET", "/api/v1/auth/verify", key.Key, nil},
 		{"PATCH", "/api/v1/api-keys/" + key.ID, p.Token, map[string]any{"name": "second"}},
 		{"POST", "/api/v1/limits/check", key.Key, map[string]any{"key": "k", "limit": 10, "window_seconds": 60}},

@@ -46,7 +46,7 @@ func TestTokenBucket_OverThreeNodes(t *testing.T) {
 	for w := range workers {
 		group.Go(func() {
 			for i := w; asking(); i++ {
-				req, err := http.NewRequest(http.MethodGet, "http://"+c.Members[i%3].Node.HTTPAddr().String()+"/api/v1/auth/verify", nil)
+				req, err := http.NewRequest(http.MethodGet, "http://"+c.Members[i%3].Node.HTTPAddr().String()+"/api/v1/health", nil)
 				if err != nil {
 					t.Error(err)
 					return

@@ -144,10 +144,8 @@ func TestChoice_TheRoleGoesWithTheOrganization(t *testing.T) {
 	}
 
 	apitest.WantFields(t, e.VerifyKey(service, object{"credential": service}), object{"role": nil})
-	for _, a := range []apitest.Answer{e.Verify(), e.VerifyBearer(service)} {
-		if got := a.Header.Values("X-Auth-Role"); !slices.Equal(got, []string{""}) {
-			t.Errorf("X-Auth-Role without a user = %q, want it empty", got)
-		}
+	if got := e.VerifyBearer(service).Header.Values("X-Auth-Role"); !slices.Equal(got, []string{""}) {
+		t.Errorf("X-Auth-Role without a user = %q, want it empty", got)
 	}
 	off := apitest.StartAccounts(t, nil)
 	if got := off.VerifyBearer(off.Register().Token).Header.Values("X-Auth-Role"); got != nil {

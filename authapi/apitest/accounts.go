@@ -102,7 +102,7 @@ func (e *API) SpeaksFor(a Answer, org string) (token, refresh string) {
 	e.T.Helper()
 	e.Want(a, 200, "")
 	pair := a.Object(e.T)
-	if got := e.Send("GET", "/api/v1/auth/verify", pair["token"].(string), nil).Header.Get("X-Auth-Organization"); got != org {
+	if got := e.Send("GET", CredentialCheck, pair["token"].(string), nil).Header.Get("X-Auth-Organization"); got != org {
 		e.T.Errorf("the token speaks for %q, want %s", got, org)
 	}
 	return pair["token"].(string), pair["refresh_token"].(string)

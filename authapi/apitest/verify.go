@@ -10,16 +10,28 @@ import (
 	"sluice/authapi/issuer"
 )
 
-// Verify calls the forward-auth check with these headers.
+// CredentialCheck is the target of a forward-auth check that asks only about a credential.
+const CredentialCheck = "/api/v1/auth/verify?anonymous=deny"
+
+// Verify calls the forward-auth check with these headers. Unless they name a path, it asks only about the credential.
 func (e *API) Verify(headers ...string) Answer {
 	e.T.Helper()
-	return e.Do("GET", "/api/v1/auth/verify", "", headers...)
+	if slices.Contains(headers, "X-Forwarded-Uri") {
+		return e.Do("GET", "/api/v1/auth/verify", "", headers...)
+	}
+	return e.Do("GET", CredentialCheck, "", headers...)
 }
 
 // VerifyBearer calls the forward-auth check with a bearer token.
 func (e *API) VerifyBearer(token string) Answer {
 	e.T.Helper()
-	return e.Do("GET", "/api/v1/auth/verify", "", "Authorization", "Bearer "+token)
+	return e.Verify("Authorization", "Bearer "+token)
+}
+
+// Visit calls an endpoint that needs no credential, and spends from all limits.
+func (e *API) Visit(headers ...string) Answer {
+	e.T.Helper()
+	return e.Do("GET", "/api/v1/health", "", headers...)
 }
 
 // Described calls the forward-auth check about a request, as a proxy would.
@@ -58,7 +70,7 @@ func (e *API) WantEveryWay(what string, answers map[string]Answer, status int, c
 	}
 }
 
-// AddRoutes adds the routes of `sluice dev`, a nested one and one by host. It also raises the limits.
+// AddRoutes adds the routes of `sluice dev`, and a nested one. It also raises the limits.
 func AddRoutes(cfg *authapi.Config) {
 	cfg.Limit.Anonymous, cfg.Limit.APIKey = Rule(1000), Rule(1000)
 	cfg.Routes = append(cfg.Routes,
@@ -67,9 +79,6 @@ func AddRoutes(cfg *authapi.Config) {
 			{Methods: []string{"*"}, Scopes: []string{"events:write"}, Cost: 5},
 		}},
 		authapi.Route{Name: "private", PathPrefix: "/api/v1/events/private/", Rules: []authapi.RouteRule{{Methods: []string{"GET"}}}},
-		authapi.Route{Name: "admin", Host: "Admin.example.com", PathPrefix: "/", Rules: []authapi.RouteRule{
-			{Methods: []string{"GET"}, Scopes: []string{"admin:read", "admin:all"}},
-		}},
 	)
 }
 

@@ -55,17 +55,16 @@ func hotRequests(tb testing.TB, change func(*authapi.Config)) map[string]*apites
 	described := "X-Forwarded-Method: GET\r\nX-Forwarded-Uri: /api/v1/events?x=1\r\nX-Forwarded-Host: api.example\r\nX-Forwarded-For: 2001:db8::1, 127.0.0.1\r\n"
 	handler := srv.Handler()
 	return map[string]*apitest.Hot{
-		"anonymous":         apitest.NewHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\n\r\n"),
-		"key":               apitest.NewHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-API-Key: "+key+"\r\n\r\n"),
-		"capped key":        apitest.NewHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-API-Key: "+capped+"\r\n\r\n"),
-		"limited key":       apitest.NewHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-API-Key: "+limited+"\r\n\r\n"),
+		"key":               apitest.NewHot(tb, handler, "GET /api/v1/auth/verify?anonymous=deny HTTP/1.1\r\nHost: a\r\nX-API-Key: "+key+"\r\n\r\n"),
+		"capped key":        apitest.NewHot(tb, handler, "GET /api/v1/auth/verify?anonymous=deny HTTP/1.1\r\nHost: a\r\nX-API-Key: "+capped+"\r\n\r\n"),
+		"limited key":       apitest.NewHot(tb, handler, "GET /api/v1/auth/verify?anonymous=deny HTTP/1.1\r\nHost: a\r\nX-API-Key: "+limited+"\r\n\r\n"),
 		"many scopes":       apitest.NewHot(tb, handler, "GET /api/v1/auth/verify?scope=events:read HTTP/1.1\r\nHost: a\r\nX-API-Key: "+scoped+"\r\n\r\n"),
-		"sharing key":       apitest.NewHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-API-Key: "+sharing+"\r\n\r\n"),
+		"sharing key":       apitest.NewHot(tb, handler, "GET /api/v1/auth/verify?anonymous=deny HTTP/1.1\r\nHost: a\r\nX-API-Key: "+sharing+"\r\n\r\n"),
 		"described":         apitest.NewHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer "+key+"\r\n"+described+"\r\n"),
 		"marked":            apitest.NewHot(tb, handler, "GET /api/v1/auth/verify?described=1 HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer "+key+"\r\n"+described+"\r\n"),
-		"plain, with query": apitest.NewHot(tb, handler, "GET /api/v1/auth/verify?described=0&anonymous=deny HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer "+key+"\r\n\r\n"),
+		"plain, with query": apitest.NewHot(tb, handler, "GET /api/v1/auth/verify?described=0&anonymous=deny&Other_Name=1 HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer "+key+"\r\n\r\n"),
 		"described by one":  apitest.NewHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\n"+described+"\r\n"),
-		"jwt":               apitest.NewHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer "+apitest.SignedIn(tb, srv, cluster)+"\r\n\r\n"),
+		"jwt":               apitest.NewHot(tb, handler, "GET /api/v1/auth/verify?anonymous=deny HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer "+apitest.SignedIn(tb, srv, cluster)+"\r\n\r\n"),
 	}
 }
 
@@ -334,12 +333,12 @@ func TestKeyVerify_AllocatesNothing(t *testing.T) {
 }
 
 func TestRefused_AllocatesNothing(t *testing.T) {
-	cfg, _, _, _ := apitest.NewConfig(nil)
+	cfg, _, _, _ := apitest.NewConfig(allowUnrouted)
 	srv, err := authapi.New(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := apitest.NewHot(t, srv.Handler(), "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\n\r\n")
+	h := apitest.NewHot(t, srv.Handler(), "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-Forwarded-Uri: /\r\n\r\n")
 	for range 11 {
 		h.Run()
 	}

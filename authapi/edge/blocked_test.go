@@ -52,8 +52,8 @@ func TestBlocked_OnEveryWayIn(t *testing.T) {
 
 	setBlock(t, e, "192.0.2.0/24", true)
 	for used, unused := range map[string]string{key: e.PutKey(nil, "events:read"), "": ""} {
-		want := apitest.Left(t, e.Send("GET", "/api/v1/auth/verify", unused, nil, apitest.ForwardedFor, "198.51.100.1"))
-		e.WantLeft(e.Send("GET", "/api/v1/auth/verify", used, nil, apitest.ForwardedFor, "192.0.2.7"), 200, want)
+		want := apitest.Left(t, e.Send("GET", "/api/v1/health", unused, nil, apitest.ForwardedFor, "198.51.100.1"))
+		e.WantLeft(e.Send("GET", "/api/v1/health", used, nil, apitest.ForwardedFor, "192.0.2.7"), 200, want)
 	}
 
 	socket := e.MustSocket(key)

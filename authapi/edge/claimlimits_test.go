@@ -29,10 +29,11 @@ func TestLimitByClaim_CountsTheTokensValueInEveryWay(t *testing.T) {
 	service := e.PutKey(nil, "tokens:introspect")
 	for _, tenant := range []any{"acme", "globex", 7, nil} {
 		token := a.Token(issuertest.M{"tenant": tenant})
-		e.WantEveryWay(fmt.Sprint(tenant), e.EveryWay("GET", "/api/v1/events", "Authorization", "Bearer "+token, "X-Auth-Tenant", "acme"), 200, "")
+		e.WantEveryWay(fmt.Sprint(tenant), e.EveryWay("GET", "/api/v1/events", "Authorization", "Bearer "+token), 200, "")
 		apitest.WantFields(t, e.VerifyKey(service, apitest.Object{"credential": token, "route": "events", "method": "GET"}), apitest.Object{"code": "valid"})
 		other := b.Token(issuertest.M{"tenant": tenant, "sub": "bob"})
-		e.WantEveryWay(fmt.Sprint(tenant), e.EveryWay("GET", "/api/v1/events", "Authorization", "Bearer "+other, "X-Auth-Tenant", "new"), 429, "")
+		e.WantEveryWay(fmt.Sprint(tenant), e.EveryWay("GET", "/api/v1/events", "Authorization", "Bearer "+other), 429, "")
+		e.Want(e.Do("GET", "/api/v1/events", "", "Authorization", "Bearer "+other, "X-Auth-Tenant", "new"), 429, "")
 	}
 	live.Issuers = nil
 	wantPart(t, "without the issuers", fmt.Sprint(e.Server.SetLive(live)), "in an issuer's headers")

@@ -39,7 +39,7 @@ func TestClientAddress_BehindNAT64(t *testing.T) {
 		}
 	}
 	for i := range 11 {
-		a := e.Do("GET", "/api/v1/auth/verify", "", "X-Forwarded-For", "64:ff9b::"+strconv.Itoa(i+1)+":304")
+		a := e.Do("GET", "/api/v1/health", "", "X-Forwarded-For", "64:ff9b::"+strconv.Itoa(i+1)+":304")
 		if a.Status != 200 {
 			t.Errorf("client %d: status %d, want 200", i, a.Status)
 		}

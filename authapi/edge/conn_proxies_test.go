@@ -147,7 +147,7 @@ func TestProxyProtocol(t *testing.T) {
 	// ask gives the status, 0 where the connection was closed without a response.
 	ask := func(header, headers string) int {
 		t.Helper()
-		a, err := e.Raw(header + "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\n" + headers + "\r\n")
+		a, err := e.Raw(header + "GET /api/v1/health HTTP/1.1\r\nHost: a\r\n" + headers + "\r\n")
 		if err != nil {
 			return 0
 		}
@@ -216,7 +216,7 @@ func TestProxyProtocol_StrangersSayNothing(t *testing.T) {
 		c.TrustedProxies = []netip.Prefix{prefix("10.0.0.0/8")}
 		c.ProxyProtocol = true
 	})
-	request := "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\n\r\n"
+	request := "GET /api/v1/health HTTP/1.1\r\nHost: a\r\n\r\n"
 	if a, err := e.Raw(request); err != nil || a.Status != 200 {
 		t.Errorf("without a header: %d, %v", a.Status, err)
 	}
@@ -288,7 +288,7 @@ func TestProxyProtocol_OverTLS(t *testing.T) {
 		raw.SetDeadline(time.Now().Add(apitest.Timeout))
 		io.WriteString(raw, "PROXY TCP4 203.0.113.1 127.0.0.1 4711 443\r\n")
 		conn := tls.Client(raw, &tls.Config{RootCAs: pool, ServerName: "example.com"})
-		io.WriteString(conn, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\n\r\n")
+		io.WriteString(conn, "GET /api/v1/health HTTP/1.1\r\nHost: a\r\n\r\n")
 		resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 		if err != nil {
 			t.Fatal(err)
@@ -364,17 +364,17 @@ func TestClientIP(t *testing.T) {
 			for _, line := range lines {
 				headers = append(headers, "X-Forwarded-For", line)
 			}
-			if a := e.Do("GET", "/api/v1/auth/verify", "", headers...); a.Status != 200+229*j {
+			if a := e.Do("GET", "/api/v1/health", "", headers...); a.Status != 200+229*j {
 				t.Errorf("case %d, request %d: status %d", i, j+1, a.Status)
 			}
 		}
 	}
 	for _, line := range []string{"203.0.113.7, garbage", "1.2.3.4.5", "203.0.113.8%eth0", "fe80::1%1", "[::1", "::1]:1", "1.1.1.1:x", "1.1.1.1:", ", ,"} {
-		if a := e.Do("GET", "/api/v1/auth/verify", "", "X-Forwarded-For", line); a.Status != 429 {
+		if a := e.Visit("X-Forwarded-For", line); a.Status != 429 {
 			t.Errorf("X-Forwarded-For %q: status %d, want the peer's 429", line, a.Status)
 		}
 	}
-	if a := e.Do("GET", "/api/v1/auth/verify", "", "X-Forwarded-For", "2001:db8:1:5::1"); a.Status != 200 {
+	if a := e.Visit("X-Forwarded-For", "2001:db8:1:5::1"); a.Status != 200 {
 		t.Errorf("another /64: status %d", a.Status)
 	}
 }
@@ -382,6 +382,6 @@ func TestClientIP(t *testing.T) {
 func TestClientIP_StrangersSayNothing(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartRealTime(t, func(c *authapi.Config) { c.Limit.Anonymous = apitest.Rule(1) })
-	e.Want(e.Do("GET", "/api/v1/auth/verify", "", "X-Forwarded-For", "203.0.113.1"), 200, "")
-	e.Want(e.Do("GET", "/api/v1/auth/verify", "", "X-Forwarded-For", "203.0.113.2"), 429, "rate_limit_exceeded")
+	e.Want(e.Visit("X-Forwarded-For", "203.0.113.1"), 200, "")
+	e.Want(e.Visit("X-Forwarded-For", "203.0.113.2"), 429, "rate_limit_exceeded")
 }

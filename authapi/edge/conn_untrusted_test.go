@@ -124,7 +124,7 @@ func TestTrustedProxy_WrongHeaderIsReported(t *testing.T) {
 			apitest.TrustLoopback(c)
 			c.Forwarded = tt.forwarded
 		})
-		e.Want(e.Do("GET", "/api/v1/auth/verify", "", tt.headers...), 200, "")
+		e.Want(e.Visit(tt.headers...), 200, "")
 		if body := e.Do("GET", "/readyz?verbose", "").Body; strings.Contains(body, "forwarded_header") != tt.warns {
 			t.Errorf("%+v: /readyz says %s", tt, body)
 		}

@@ -29,7 +29,7 @@ func TestPipelining(t *testing.T) {
 		"POST /nowhere HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nGET /\r\n0\r\n\r\n"+
 		"GET /livez HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
 	r := bufio.NewReader(conn)
-	for i, want := range []int{200, 404, 200} {
+	for i, want := range []int{401, 404, 200} {
 		resp, err := http.ReadResponse(r, nil)
 		if err != nil {
 			t.Fatalf("response %d: %v", i+1, err)

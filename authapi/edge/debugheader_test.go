@@ -41,7 +41,7 @@ func TestDebugHeader_SaysWhetherTheDecisionWaited(t *testing.T) {
 				}
 			})
 			for _, status := range []int{200, 429} {
-				a := e.Do("GET", "/api/v1/auth/verify", "")
+				a := e.Visit()
 				if got := a.Header.Get("X-RateLimit-Debug"); a.Status != status || got != test.header {
 					t.Errorf("status %d, X-RateLimit-Debug %q, want %d and %q", a.Status, got, status, test.header)
 				}

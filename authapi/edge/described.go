@@ -22,8 +22,6 @@ type Description struct {
 	Scheme       string // "http" or "https"; "" if unknown
 	// Site is the site that the proxy serves, as in the header X-Forwarded-Site. It is "" if the proxy does not say.
 	Site string
-	// Proxy is the address of the proxy itself, for warnings. It may be the zero address.
-	Proxy netip.Addr
 	// Source is the proxy's peer, or the zero address if that is unknown. If Source is a trusted proxy, the headers name the
 	// client.
 	Source netip.Addr

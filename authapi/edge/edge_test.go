@@ -17,14 +17,14 @@ func TestLimits_AnonymousEleventhIsRefused(t *testing.T) {
 	t.Parallel()
 	e := apitest.Start(t, nil)
 	for i := range 10 {
-		a := e.Do("GET", "/api/v1/auth/verify", "")
+		a := e.Visit()
 		e.Want(a, 200, "")
 		apitest.WantHeaders(t, a)
 		if got, want := a.Header.Get("X-RateLimit-Remaining"), fmt.Sprint(9-i); got != want {
 			t.Fatalf("request %d: remaining %s, want %s", i+1, got, want)
 		}
 	}
-	a := e.Do("GET", "/api/v1/auth/verify", "")
+	a := e.Visit()
 	e.Want(a, 429, "rate_limit_exceeded")
 	apitest.WantHeaders(t, a)
 	for name, want := range map[string]string{
@@ -44,7 +44,7 @@ func TestLimits_AnonymousEleventhIsRefused(t *testing.T) {
 		t.Errorf("body %s lacks retry_after or violated-policies", a.Body)
 	}
 	e.Clock.Advance(time.Minute)
-	e.Want(e.Do("GET", "/api/v1/auth/verify", ""), 200, "")
+	e.Want(e.Visit(), 200, "")
 }
 
 func TestCredential_GoodOneIsNeverRefusedForItsAddress(t *testing.T) {
@@ -197,7 +197,7 @@ func TestCredential_Stale(t *testing.T) {
 				t.Error("no Retry-After")
 			}
 		}
-		e.Want(e.Do("GET", "/api/v1/auth/verify", ""), 200, "")
+		e.Want(e.Visit(), 200, "")
 		e.Want(e.Do("GET", "/api/v1/auth/verify", "", "X-API-Key", "sk_live_x"), 401, "invalid_credential")
 		if !serve {
 			e.Cluster.Stale.Store(false)
@@ -387,7 +387,7 @@ func TestLimits_Undecided(t *testing.T) {
 	t.Parallel()
 	e := apitest.Start(t, nil)
 	e.Limits.Undecided.Store(true)
-	a := e.Do("GET", "/api/v1/auth/verify", "")
+	a := e.Visit()
 	e.Want(a, 503, "cluster_unavailable")
 	apitest.WantHeaders(t, a)
 	if a.Header.Get("Retry-After") == "" || a.Header.Get("X-RateLimit-Limit") != "10" {

@@ -51,7 +51,7 @@ type forwardedRequest struct {
 	method            []byte
 	Host, Path, Query []byte
 	Scheme            []byte // empty if the dialect has no place for it
-	site              []byte // that the proxy serves; see route.Sites.Judge
+	site              []byte // that the proxy serves; see route.Request.Site
 	names             *route.RequestNames
 	joined            bool // see route.Request.Joined
 	hasBody           bool // see route.Request.HasBody
@@ -60,7 +60,8 @@ type forwardedRequest struct {
 // describedRequest is the request that a check describes. It is empty in other calls.
 type describedRequest struct {
 	forwardedRequest
-	asked *Description // set only in a check that did not come over HTTP
+	asked   *Description // set only in a check that did not come over HTTP
+	options checkOptions
 }
 
 // read reads the description of a check in its dialect. Only a trusted proxy can give one.
@@ -160,28 +161,21 @@ func (d *forwardedRequest) one(h *header.Request, kind header.Kind) []byte {
 	return nil
 }
 
-// Need finds what the described request needs, and compares its host with the proxy's site. open and noPreflights are as in [route.Request].
-func (d *forwardedRequest) Need(set *policy.Set, client *header.Request, open, noPreflights bool) (n route.Requirement, site route.SiteVerdict) {
+// Need finds what the described request needs. sites, open and noPreflights are as in [route.Request].
+func (d *forwardedRequest) Need(set *policy.Set, sites *route.Sites, client *header.Request, open, noPreflights bool) route.Requirement {
 	switch {
 	case d.twice != "":
-		return route.Requirement{Bad: route.Unclear("no_route", d.twice+" occurs more than once")}, site
+		return route.Requirement{Bad: route.Unclear("no_route", d.twice+" occurs more than once")}
 	case len(d.Path) == 0:
-		return route.Requirement{Bad: route.Unclear("no_route", d.names.Path+" names no path")}, site
+		return route.Requirement{Bad: route.Unclear("no_route", d.names.Path+" names no path")}
 	}
 	q := route.Request{Method: d.method, Host: d.Host, Path: d.Path, Query: d.Query, Client: client, Joined: d.joined, Open: open, Names: d.names}
-	q.HasBody, q.NoPreflights = d.hasBody, noPreflights
-	n = set.Match(&q)
-	if n.Bad != nil {
-		return n, site
-	}
-	site = set.Sites().Judge(&q, &n, d.site)
-	switch {
-	case n.Rule == nil:
+	q.HasBody, q.NoPreflights, q.Sites, q.Site = d.hasBody, noPreflights, sites, d.site
+	n := set.Match(&q)
+	if n.Bad == nil && n.Rule == nil {
 		n.Bad = errNoRoute(n.Route)
-	case site.Evaded != nil:
-		n = route.Requirement{Bad: route.SiteMismatch(site.Evaded)}
 	}
-	return n, site
+	return n
 }
 
 // errNoRoute returns the refusal of a request that no rule covers. r is its route, or nil.

@@ -2,10 +2,12 @@ package edge
 
 import (
 	"cmp"
+	"net/http"
 	"slices"
 
 	"sluice/authapi/credential"
 	"sluice/authapi/edge/identity"
+	"sluice/authapi/internal/header"
 	"sluice/authapi/issuer"
 	"sluice/authapi/warning"
 	"sluice/authapi/web"
@@ -22,6 +24,34 @@ func (e *Edge) isIdentity(key []byte) bool {
 		}
 	}
 	return e.identity.Has(key)
+}
+
+// refuseForgedIdentity returns the 400 for a check with a client's copy of an identity header that the shipped proxy files would pass on to
+// the application. Otherwise it returns nil. Over gRPC, this node makes the proxy replace every such header.
+func (c *Call) refuseForgedIdentity() *web.Problem {
+	if c.described.asked != nil {
+		return nil
+	}
+	for _, name := range c.edge.identity.Custom {
+		if c.sentHeader(name) {
+			return forgedIdentity(name)
+		}
+	}
+	for _, name := range c.edge.credentials.Issuers().Headers() {
+		if identity.IsCustom(name.Text) && c.sentHeader(name.Text) {
+			return forgedIdentity(name.Text)
+		}
+	}
+	return nil
+}
+
+// sentHeader reports whether the request has a header, in any spelling.
+func (c *Call) sentHeader(name string) bool {
+	return slices.ContainsFunc(c.Header.Lines(), func(line header.Line) bool { return web.SameName(line.Name, name) })
+}
+
+func forgedIdentity(name string) *web.Problem {
+	return web.NewProblem(http.StatusBadRequest, "malformed_request", "only Sluice may set the header "+name+": leave it out of the request")
 }
 
 // RealIPHeader tells an application the client's address, as limits and the audit log have it. No setting can give this name to

@@ -7,6 +7,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/raftfsm/state"
 )
 
@@ -43,7 +44,7 @@ func TestIdentityHeaders_Named(t *testing.T) {
 				}
 			}
 		}
-		a := e.Do("GET", "/api/v1/auth/verify", "", append(spoofed, "X-API-Key", key)...)
+		a := e.Verify("X-API-Key", key, "X-Auth-User", "spoofed")
 		e.Want(a, 200, "")
 		check("the check", a.Header)
 		e.Want(e.Do("GET", "/api/v1/events", "", append(spoofed, "X-API-Key", key)...), 200, "")
@@ -51,6 +52,34 @@ func TestIdentityHeaders_Named(t *testing.T) {
 		e.Want(e.Do("GET", "/api/v1/events", "", spoofed...), 200, "")
 		if got := <-seen; got.Get(names.Method) != "anonymous" || got.Get(names.Key) != "" {
 			t.Errorf("anonymous: %v", got)
+		}
+	}
+}
+
+// A proxy may pass on a client's copy of any name that the shipped files do not know.
+func TestIdentityHeaders_CheckRefusesForgedOnes(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, _ *authapi.Route) {
+		apitest.TrustLoopback(c)
+		apitest.TrustIssuer(c, issuertest.Start(t, issuertest.Okta))
+		c.Issuers[0].Headers = map[string]string{"X-Auth-Tenant": "tenant", "X-Auth-Client": "azp"}
+		c.Identity.Username, c.Identity.Role = "Remote-User", "X-Auth-Role"
+	})
+	key := e.PutKey(nil, "events:*")
+	for name, status := range map[string]int{
+		"X-Auth-Tenant": 400, "x_auth_tenant": 400, "Remote-User": 400, "X-Auth-Client": 200, "X-Auth-Role": 200, "X-Auth-User": 200, "X-Tenant": 200,
+	} {
+		for _, credential := range [][]string{{"X-API-Key", key}, nil, {"Origin", "https://a.example", "Access-Control-Request-Method", "GET"}} {
+			method := map[bool]string{true: "OPTIONS", false: "GET"}[len(credential) > 2]
+			for way, a := range e.EveryWay(method, "/api/v1/events", append(credential, name, "globex")...) {
+				want := status
+				if way == "gateway" || way == "gRPC" { // there, Sluice itself replaces the header
+					want = 200
+				}
+				if a.Status != want {
+					t.Errorf("%s with %s and %q, %s: got %d %s, want %d", method, name, credential, way, a.Status, a.Body, want)
+				}
+			}
 		}
 	}
 }
@@ -68,7 +97,7 @@ func TestIdentityHeaders_NamesOfUsers(t *testing.T) {
 	want := func(id, name, mail string, credential ...string) {
 		t.Helper()
 		sent := append(credential, "Remote-User", "root", "remote_user", "root", "X.Mail", "root", "x-mail", "root")
-		check := e.Do("GET", "/api/v1/auth/verify", "", sent...)
+		check := e.Verify(credential...)
 		e.Want(check, 200, "")
 		e.Want(e.Do("GET", "/api/v1/events", "", sent...), 200, "")
 		described := e.Server.CheckDescribed(&authapi.Description{Method: "GET", Host: "a", Path: "/api/v1/events", Headers: []authapi.HeaderPair{{Name: credential[0], Value: credential[1]}}})

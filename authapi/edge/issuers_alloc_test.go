@@ -19,7 +19,7 @@ import (
 
 // newBearer returns a check of a token at the server of beside. It has not been sent yet.
 func newBearer(tb testing.TB, beside *apitest.Hot, token string) *apitest.Hot {
-	return apitest.NewHot(tb, beside.Handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer "+token+"\r\n\r\n")
+	return apitest.NewHot(tb, beside.Handler, "GET /api/v1/auth/verify?anonymous=deny HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer "+token+"\r\n\r\n")
 }
 
 // hotBearer is like newBearer, but the check has passed once.

@@ -192,7 +192,7 @@ func TestIssuers_UncheckedTokensSpendNothing(t *testing.T) {
 			apitest.WantFields(t, e.VerifyKey(service, object{"credential": token, "ip": "192.0.2.1"}), object{"code": "issuer_unavailable"})
 		}
 	}
-	e.Want(e.Do("GET", "/api/v1/auth/verify", ""), 200, "")
+	e.Want(e.Visit(), 200, "")
 }
 
 func TestIssuers_ValidTokensNeedNoAnonymousLimit(t *testing.T) {
@@ -204,7 +204,7 @@ func TestIssuers_ValidTokensNeedNoAnonymousLimit(t *testing.T) {
 			c.Limit.Anonymous, c.Limit.User = apitest.Rule(limit), apitest.Rule(1000)
 		})
 		for range limit {
-			e.Want(e.Do("GET", "/api/v1/auth/verify", ""), 200, "")
+			e.Want(e.Visit(), 200, "")
 		}
 		for range 50 {
 			e.Want(e.VerifyBearer(i.Opaque(nil)), 200, "")

@@ -28,8 +28,8 @@ func TestNewKey_DoesNotWaitForTheAnonymousLimit(t *testing.T) {
 			return e.Verify("X-API-Key", secret, "X-Forwarded-For", from)
 		}
 		for range anonymous {
-			e.Verify("X-Forwarded-For", office)
-			e.Verify("X-Forwarded-For", other)
+			e.Visit("X-Forwarded-For", office)
+			e.Visit("X-Forwarded-For", other)
 		}
 		for range 15 { // more than the bound on forged keys
 			e.Want(useNewKey(office), 200, "")
@@ -120,7 +120,7 @@ func TestRegistration_HasItsOwnLimit(t *testing.T) {
 		if registered != c.registered {
 			t.Errorf("with the limit %+v, %d people registered, want %d", c.own, registered, c.registered)
 		}
-		if got := e.Verify().Status; got != c.afterward {
+		if got := e.Visit().Status; got != c.afterward {
 			t.Errorf("with the limit %+v, an anonymous request then gets %d, want %d", c.own, got, c.afterward)
 		}
 	}
@@ -141,9 +141,9 @@ func TestIPv6Prefix_SaysWhoIsOneClient(t *testing.T) {
 			cfg.Limit.IPv6Prefix, cfg.Limit.Anonymous = c.prefix, apitest.Rule(5)
 			cfg.Limit.Policies = []authapi.Policy{apitest.PolicyBy("address", apitest.Rule(100), "address")}
 		})
-		e.WantLeft(e.Verify("X-Forwarded-For", c.first), 200, "anonymous=4 address=99")
-		e.WantLeft(e.Verify("X-Forwarded-For", c.same), 200, "anonymous=3 address=98")
-		e.WantLeft(e.Verify("X-Forwarded-For", c.other), 200, "anonymous=4 address=99")
+		e.WantLeft(e.Visit("X-Forwarded-For", c.first), 200, "anonymous=4 address=99")
+		e.WantLeft(e.Visit("X-Forwarded-For", c.same), 200, "anonymous=3 address=98")
+		e.WantLeft(e.Visit("X-Forwarded-For", c.other), 200, "anonymous=4 address=99")
 
 		for _, text := range []string{c.same, c.network} {
 			subject, err := e.Server.Subject(text)

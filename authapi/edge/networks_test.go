@@ -57,7 +57,7 @@ func TestAllowedNetworks_ReadAndSpendNothing(t *testing.T) {
 	}
 	inside := e.Do("GET", path, "", "X-API-Key", key, "X-Forwarded-For", "192.0.2.1")
 	wantPart(t, "what the key has left", inside.Header.Get("X-RateLimit-Remaining"), "999")
-	wantPart(t, "what the address has left", e.Verify("X-Forwarded-For", outside).Header.Get("X-RateLimit-Remaining"), "999")
+	wantPart(t, "what the address has left", e.Visit("X-Forwarded-For", outside).Header.Get("X-RateLimit-Remaining"), "999")
 
 	why := func(a apitest.Answer) explain.Answer {
 		id := a.Header.Get("X-Request-Id")

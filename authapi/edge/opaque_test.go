@@ -36,7 +36,7 @@ func TestOpaque_InactiveTokensSpendOnlyTheirOwnLimit(t *testing.T) {
 				t.Fatalf("request %d of %s: got %v, want invalid_credential", n+1, client, got)
 			}
 		}
-		wantPart(t, "what the address has left", e.Verify("X-Forwarded-For", client).Header.Get("X-RateLimit-Remaining"), "9")
+		wantPart(t, "what the address has left", e.Visit("X-Forwarded-For", client).Header.Get("X-RateLimit-Remaining"), "9")
 		e.Want(e.Verify("Authorization", "Bearer one-more", "X-Forwarded-For", client), 429, "rate_limit_exceeded")
 	}
 }

@@ -117,13 +117,13 @@ func (c *Call) enterRecorded(r *requestlog.Record) (cost int64, ok bool) {
 		c.to.enterGateway(c.routing)
 		c.checkResults.denial = c.permitProxied()
 	case requestlog.ViaForwardAuth:
-		query := checkOptions{new(fasthttp.Args)}
+		query := &checkOptions{scoped: new(fasthttp.Args)}
 		for scope := range strings.FieldsSeq(t.Scopes) {
-			query.args.Add("scope", scope)
+			query.scoped.Add("scope", scope)
 		}
 		c.to.kind, c.to.route = KindCheck, describedRoute
 		cost = c.raiseCost(t.Cost)
-		c.checkResults.denial = c.permitDescribed(query, false)
+		c.checkResults.denial = c.permitDescribed(query)
 	case requestlog.ViaService:
 		q := Check{Need: need, Scopes: t.Scopes, Stated: t.Cost, Hold: t.Hold, DryRun: true}
 		claimed := t.Flags&(requestlog.NamesClient|requestlog.Trusted) == requestlog.NamesClient
@@ -144,8 +144,8 @@ func (c *Call) recordedNeed(r *requestlog.Record) (n route.Requirement, ok bool)
 	case byPath && r.HasWholePath():
 		d := newForwardedRequest(string(t.Method), "", r.Host, r.Path)
 		cfg := &c.edge.cfg.HTTP
-		n, _ = d.Need(c.Settings, c.Header, t.Via == requestlog.ViaForwardAuth && cfg.RoutesDefaultAllow, cfg.NoPreflights)
-		return n, true
+		// The record lacks the site. The host had equal routes, or the record would be incomplete.
+		return d.Need(c.Settings, nil, c.Header, t.Via == requestlog.ViaForwardAuth && cfg.RoutesDefaultAllow, cfg.NoPreflights), true
 	case named != nil:
 		n = named.Requirement(t.Method)
 		if n.Rule == nil {

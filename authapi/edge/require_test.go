@@ -34,7 +34,7 @@ func TestRequire_TokenForOtherRoutesSpendsNothing(t *testing.T) {
 	})
 	token := i.Token(nil)
 	wantRefusedElsewhere := func() {
-		for _, call := range []string{"GET /app", "GET /own", "GET /api/v1/auth/verify", "GET /api/v1/auth/me", "POST /api/v1/limits/check"} {
+		for _, call := range []string{"GET /app", "GET /own", "GET " + apitest.CredentialCheck, "GET /api/v1/auth/me", "POST /api/v1/limits/check"} {
 			method, path, _ := strings.Cut(call, " ")
 			a := s.Do(method, path, "", "Authorization", "Bearer "+token)
 			s.Want(a, 401, "invalid_credential")
@@ -46,8 +46,8 @@ func TestRequire_TokenForOtherRoutesSpendsNothing(t *testing.T) {
 		apitest.WantFields(t, verdict, apitest.Object{"valid": false, "code": "invalid_credential", "user_id": nil})
 	}
 	wantRefusedElsewhere()
-	s.Want(s.Verify(), 200, "")
-	s.Want(s.Verify(), 429, "")
+	s.Want(s.Visit(), 200, "")
+	s.Want(s.Visit(), 429, "")
 	s.Want(s.Do("GET", "/mcp", "", "Authorization", "Bearer "+token), 200, "")
 	s.Want(s.Do("GET", "/ops", "", "Authorization", "Bearer "+token), 403, "forbidden") // this one spends
 	s.Want(s.Do("GET", "/mcp", "", "Authorization", "Bearer "+token), 429, "")

@@ -97,7 +97,7 @@ func NewSampler(set *policy.Set, auth apiconfig.Auth, listener apiconfig.HTTP, c
 	return s, nil
 }
 
-// CheckPath is the target of a forward-auth check that describes no request.
+// CheckPath is the target of a made-up check that no route is about. It admits visitors too, so that it shows the basic limits of all callers.
 const CheckPath = verifyPath
 
 // Decide gives the decision about a request to visit, which must keep only the route and the refusal.
@@ -138,7 +138,9 @@ func (s *Sampler) begin(r *SampleRequest) *Call {
 	}
 	c.to = e.classify(c.arrival())
 	// A request to a route without upstreams is checked as a proxy would have it checked.
-	if c.to.kind == KindUnrouted && (c.to.need.Route != nil || !r.Proxied) {
+	if r.Target == CheckPath {
+		c.to, c.described.asked = destination{kind: KindCheck, route: describedRoute}, new(Description)
+	} else if c.to.kind == KindUnrouted && (c.to.need.Route != nil || !r.Proxied) {
 		c.to, c.described.asked = destination{kind: KindCheck, route: describedRoute}, &Description{Method: r.Method, Host: r.Host, Path: r.Target}
 		e.readCheck(c)
 	}

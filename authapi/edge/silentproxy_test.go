@@ -42,7 +42,7 @@ func TestSilentProxy_WarnsAfterARefusalByAddress(t *testing.T) {
 				headers = []string{"X-API-Key", e.PutKey(nil)}
 			}
 			for i, status := range []int{200, 200, 429} {
-				e.Want(e.Verify(headers...), status, "")
+				e.Want(e.Visit(headers...), status, "")
 				want := ""
 				if status == 429 {
 					want = tt.want

@@ -10,12 +10,13 @@ import (
 	"sluice/authapi/web"
 )
 
-// This file refuses forward-auth checks that are about a request, but do not give Sluice its path. No route's rule could apply to
-// such a check, so it would admit everybody.
+// This file is about forward-auth checks that do not give Sluice a path that it can trust. No route's rule can apply to such a check.
+// So it always needs a credential. If any route exists, it must also say that it asks about nothing else.
 
-// hasValue reports whether some line of a header is not empty.
-func hasValue(h *header.Request, kind header.Kind) bool {
-	return slices.ContainsFunc(h.Values(kind), func(line []byte) bool { return len(line) > 0 })
+// hasPath reports whether a trusted proxy has named the path of the request that a check is about.
+func (c *Call) hasPath() bool {
+	// A balancer before the node may have replaced the proxy's header. One route's rules would then apply to all paths.
+	return len(c.described.Path) > 0 && (c.to.route.verify != dialectNginx || !namesItself(c))
 }
 
 // namesItself reports whether X-Original-URL is exactly the target of the check. Azure's Application Gateway and IIS add this header to
@@ -25,67 +26,32 @@ func namesItself(c *Call) bool {
 	return len(lines) == 1 && bytes.Equal(lines[0], c.HTTP.Request.Header.RequestURI())
 }
 
-// namesPath reports whether a check names the path of another request. No dialect reads X-Original-URI, but nginx's manual suggests it.
-//
-// The client of a misconfigured proxy can ask for the check's own URL, so that the proxy's header names the check. Therefore only the form
-// that balancers write is ignored, and only if no header names a method: a client cannot remove what its proxy adds.
-func namesPath(c *Call) bool {
-	h := c.Header
-	switch {
-	case hasValue(h, header.XForwardedURI), hasValue(h, header.XOriginalURI):
-		return true
-	case !hasValue(h, header.XOriginalURL):
-		return false
-	case namesItself(c):
-		return hasValue(h, header.XForwardedMethod) || hasValue(h, header.XOriginalMethod)
-	}
-	return true
+// describingHeaders are sent only in a check about a request. No dialect reads X-Original-URI, but nginx's manual suggests it.
+var describingHeaders = [...]header.Kind{
+	header.XForwardedURI, header.XForwardedMethod, header.XForwardedSite, header.XOriginalURI, header.XOriginalMethod, header.XOriginalURL,
 }
 
-// needsRoute reports whether a request may pass only by the rule of a route.
-func (e *Edge) needsRoute(c *Call) bool {
-	return !e.cfg.HTTP.RoutesDefaultAllow && len(c.Settings.Routes()) > 0
-}
-
-// mustDescribe reports whether a check says with described=1 that it is about a request, and some route could apply to that request.
-// A balancer can delete a check's headers, but leaves its query. Any such parameter counts, because a proxy may append the client's query.
-func mustDescribe(c *Call) bool {
-	if c.to.route.verify == dialectEnvoy || len(c.Settings.Routes()) == 0 { // Envoy sends only the client's query
-		return false
-	}
-	for key, value := range c.HTTP.QueryArgs().All() {
-		if string(key) == "described" && string(value) == "1" {
-			return true
+// lostPath reports whether something shows that a check without a path is about a request.
+func (c *Call) lostPath(query *checkOptions) bool {
+	sent := func(kind header.Kind) bool {
+		if kind == header.XOriginalURL && namesItself(c) {
+			return false
 		}
+		return slices.ContainsFunc(c.Header.Values(kind), func(line []byte) bool { return len(line) > 0 })
 	}
-	return false
+	return c.to.route.verify != dialectForwarded || query.described || slices.ContainsFunc(describingHeaders[:], sent)
 }
 
-// lacksPath reports whether a check has to match a route, and d has no path for that.
-func (e *Edge) lacksPath(c *Call, d *forwardedRequest) bool {
-	in := c.to.route.verify
-	// A balancer before the node may have replaced the proxy's header. One route's rules would then apply to all paths.
-	replaced := in == dialectNginx && namesItself(c)
-	hasPath := len(d.Path) > 0 && !replaced
-	switch {
-	case hasPath, d.twice != "", in == dialectDescribed:
-		return false
-	case mustDescribe(c):
-		return true
+// refusePathless returns the refusal of a check without a path that could skip a route's rules, and tells the operators. It returns nil for
+// any other check without a path.
+func (e *Edge) refusePathless(c *Call, query *checkOptions) *web.Problem {
+	if len(c.Settings.Routes()) == 0 || c.described.twice != "" || c.described.asked != nil { // the last two have their own errors
+		return nil
 	}
-	// Programs call the plain endpoint without a description, to check only a credential.
-	plain := in == dialectForwarded && !d.Given && !namesPath(c)
-	return !plain && e.needsRoute(c)
-}
-
-// mayHidePath reports whether a check has no description, but an X-Original-URL that namesPath ignores. A proxy may have written
-// that header, so the check must not admit a request without a credential.
-func (e *Edge) mayHidePath(c *Call, d *forwardedRequest) bool {
-	return !d.Given && e.needsRoute(c) && namesItself(c)
-}
-
-// refusePathless returns the refusal of a check that lacks a path, and tells the operators.
-func (e *Edge) refusePathless(c *Call) *web.Problem {
+	lost := c.lostPath(query)
+	if !lost && query.needsCredential {
+		return nil
+	}
 	mistake := warning.CheckWithoutURI
 	var cause web.Setting
 	switch {
@@ -94,6 +60,14 @@ func (e *Edge) refusePathless(c *Call) *web.Problem {
 	case c.to.route.verify == dialectNginx:
 		mistake = warning.CheckWithoutURL
 	}
+	detail := mistake.Cure
+	if !lost {
+		// Any client can send such a check, also through a trusted balancer. So the status must not advise trusting its sender.
+		mistake, detail = warning.CheckWithoutURI, bareCheck
+	}
 	e.cfg.Warnings.Report(mistake, "", func() []any { return []any{"address", c.HTTP.RemoteIP().String(), "route", c.Pattern()} })
-	return route.Unclear("no_route", mistake.Cure).CausedBy(cause)
+	return route.Unclear("no_route", detail).CausedBy(cause)
 }
+
+const bareCheck = "this check names no path, so it would skip the routes' rules. A proxy must be in trusted_proxies, and send X-Forwarded-Uri, " +
+	"X-Forwarded-Method and X-Forwarded-Host. Only a program that asks about a credential, and not about a request, adds ?anonymous=deny instead"

@@ -1,8 +1,8 @@
 package edge_test
 
 import (
-	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -21,8 +21,8 @@ func TestVerify_UnusedDescription(t *testing.T) {
 		headers  []string
 		cure     string // "" if the check passes
 	}{
-		"no path":                  {true, "", nil, ""},
-		"no path, untrusted":       {false, "", []string{"X-Forwarded-For", "192.0.2.1"}, ""},
+		"no path":                  {true, "", nil, "?anonymous=deny"},
+		"no path, untrusted":       {false, "", []string{"X-Forwarded-For", "192.0.2.1"}, "?anonymous=deny"},
 		"beside a used one":        {true, "/nginx", []string{"X-Original-Method", "GET", "X-Original-URL", "http://a" + open, "X-Original-URI", "/x"}, ""},
 		"untrusted":                {false, "", []string{"X-Forwarded-Uri", open}, "to trusted_proxies"},
 		"untrusted nginx":          {false, "/nginx", []string{"X-Original-URL", open}, "to trusted_proxies"},
@@ -75,12 +75,14 @@ func TestVerify_UnusedDescription(t *testing.T) {
 			if tt.cure == "" {
 				return
 			}
+			// A stranger can send a check without a path, so nothing may advise trusting its sender.
+			logged := strings.Replace(tt.cure, "?anonymous=deny", "send X-Forwarded-Uri", 1)
 			e.Clock.Advance(time.Minute)
 			check()
-			if got := strings.Count(strings.Join(log.all(), "\n"), tt.cure); got != 2 {
+			if got := strings.Count(strings.Join(log.all(), "\n"), logged); got != 2 {
 				t.Errorf("the log names the cure %d times, want once in each minute: %q", got, log.all())
 			}
-			if got := e.Server.ProxyMistakes(); len(got) != 1 || !strings.Contains(got[0], tt.cure) {
+			if got := e.Server.ProxyMistakes(); len(got) != 1 || !strings.Contains(got[0], logged) {
 				t.Errorf("the mistakes are %q, want one with %q", got, tt.cure)
 			}
 			e.Clock.Advance(11 * time.Minute)
@@ -88,20 +90,6 @@ func TestVerify_UnusedDescription(t *testing.T) {
 				t.Errorf("the mistakes are still %q, want none", got)
 			}
 		})
-	}
-}
-
-func TestVerify_UnusedDescriptionPassesIfNoRouteIsNeeded(t *testing.T) {
-	t.Parallel()
-	allow := func(c *authapi.Config) {
-		apitest.AddRoutes(c)
-		c.RoutesDefaultAllow = true
-	}
-	for _, change := range []func(*authapi.Config){nil, allow} {
-		e := apitest.Start(t, change)
-		for _, path := range []string{"", "/nginx", "/envoy/nowhere"} {
-			e.Want(e.Do("GET", "/api/v1/auth/verify"+path, "", "X-Forwarded-Uri", "/nowhere", "X-Original-URL", "/nowhere"), 200, "")
-		}
 	}
 }
 
@@ -116,7 +104,7 @@ func TestVerify_HeaderThatNamesTheCheck(t *testing.T) {
 			}
 		})
 		key := e.PutKey(nil, "events:read")
-		for _, target := range []string{"/api/v1/auth/verify", "/api/v1/auth/verify?anonymous=deny", "/api/v1/auth/verify?scope=events%3Aread"} {
+		for _, target := range []string{"/api/v1/auth/verify?anonymous=deny", "/api/v1/auth/verify?scope=events%3Aread"} {
 			e.Want(e.Do("GET", target, "", "X-Original-URL", target, "X-API-Key", key), 200, "")
 			e.Want(e.Do("GET", target, "", "X-Original-URL", target), 401, "authentication_required")
 		}
@@ -126,55 +114,79 @@ func TestVerify_HeaderThatNamesTheCheck(t *testing.T) {
 	}
 }
 
-// TestVerify_MarkedCheck crosses all that decides whether a check with described=1 is refused for its lost path.
-func TestVerify_MarkedCheck(t *testing.T) {
+// TestVerify_WithoutPath crosses all that decides about a check without a trusted path.
+func TestVerify_WithoutPath(t *testing.T) {
 	t.Parallel()
-	const verify, open = "/api/v1/auth/verify", "/api/v1/events"
-	marked := []string{"?described=1", "?described=0&described=1", "?described=1&described=0", "?cost=1&%64escribed=%31"}
-	for _, routes := range []string{"none", "deny", "allow"} {
-		for _, trusted := range []bool{true, false} {
-			t.Run(fmt.Sprintf("routes %s, trusted %v", routes, trusted), func(t *testing.T) {
-				t.Parallel()
-				e := apitest.Start(t, func(c *authapi.Config) {
-					if routes != "none" {
-						apitest.AddRoutes(c)
-					}
-					if trusted {
-						apitest.TrustLoopback(c)
-					}
-					c.RoutesDefaultAllow = routes == "allow"
-				})
-				key := e.PutKey(nil, "*")
-				want := func(refused bool, target string, headers ...string) {
-					t.Helper()
-					a := e.Do("GET", target, "", append(headers, "X-API-Key", key)...)
-					if got := a.Status == 403 && strings.Contains(a.Body, "load balancer"); got != refused || !refused && a.Status != 200 {
-						t.Errorf("%s with %q: got %d %s, want a refusal that names the balancer: %v", target, headers, a.Status, a.Body, refused)
-					}
+	const verify = "/api/v1/auth/verify"
+	forCredential := map[string]bool{
+		"": false, "?cost=2": false, "?anonymous=allow": false, "?described=1": false, "?anonymous=deny&%64escribed=%31&described=0": false,
+		"?anonymous=deny": true, "?anonymous=allow&anonymous=deny": true, "?scope=events:read": true, "?described=0&anonymous=deny": true,
+	}
+	signs := [][]string{nil, {"X-Original-URI", "/a"}, {"X-Original-Method", "GET"}, {"X-Forwarded-Site", "*"}, {"X-Forwarded-Uri", "/a"}}
+	for _, hasRoutes := range []bool{false, true} {
+		for _, mode := range []struct{ trusted, allow bool }{{false, false}, {false, true}, {true, false}, {true, true}} {
+			e := apitest.Start(t, func(c *authapi.Config) {
+				if hasRoutes {
+					c.Routes = []authapi.Route{at("", "/", anybody)}
 				}
-				for _, query := range []string{"", "?described=0", "?described", "?undescribed=1"} {
-					want(false, verify+query)
-					want(routes == "deny", verify+"/nginx"+query)
+				if mode.trusted {
+					apitest.TrustLoopback(c)
 				}
-				for _, query := range marked {
-					want(routes != "none", verify+query)
-					want(routes != "none", verify+"/nginx"+query)
-					if routes == "none" {
-						continue
-					}
-					want(routes == "deny" && !trusted, verify+"/envoy"+open+query) // there, the query is the client's
-					want(!trusted, verify+query, "X-Forwarded-Method", "GET", "X-Forwarded-Host", "a", "X-Forwarded-Uri", open)
-					want(!trusted, verify+"/nginx"+query, "X-Original-Method", "GET", "X-Original-URL", "http://a"+open)
-					// Some balancers replace the header with the check's own URL.
-					want(true, verify+"/nginx"+query, "X-Original-Method", "GET", "X-Original-URL", verify+"/nginx"+query)
-				}
-				if mistakes := e.Server.ProxyMistakes(); (mistakes == nil) != (routes == "none") {
-					t.Errorf("the mistakes are %q, want some only with routes", mistakes)
-				}
-				if routes != "none" {
-					e.Want(e.Do("GET", verify+marked[0], ""), 403, "no_route")
-				}
+				c.Limit.APIKey, c.Limit.Anonymous, c.RoutesDefaultAllow = apitest.Rule(1e9), apitest.Rule(1e9), mode.allow
 			})
+			key := e.PutKey(nil, "*")
+			endpoints, lost := []string{"", "/nginx", "/envoy/a"}, signs
+			if mode.trusted { // the last of each would name a path
+				endpoints, lost = endpoints[:2], signs[:4]
+			}
+			for _, endpoint := range endpoints {
+				for query, asksForCredential := range forCredential {
+					for _, sign := range lost {
+						if mode.trusted && endpoint == "/nginx" && slices.Contains(sign, "X-Original-Method") {
+							continue // half a description is refused even without routes
+						}
+						withKey, without := 200, 401
+						if hasRoutes && (!asksForCredential || endpoint != "" || sign != nil) {
+							withKey, without = 403, 403
+						}
+						target := verify + endpoint + query
+						got := [2]int{e.Do("GET", target, "", append(sign, "X-API-Key", key)...).Status, e.Do("GET", target, "", sign...).Status}
+						if got != [2]int{withKey, without} {
+							t.Errorf("routes %t, %+v, %s with %q: a key and a visitor get %d, want %d and %d", hasRoutes, mode, target, sign, got, withKey, without)
+						}
+					}
+				}
+			}
 		}
+	}
+}
+
+// Some balancers replace X-Original-URL with the check's own URL.
+func TestVerify_ReplacedURLAdmitsNoVisitor(t *testing.T) {
+	t.Parallel()
+	const target = "/api/v1/auth/verify/nginx"
+	e := apitest.Start(t, allowUnrouted)
+	e.Want(e.Do("GET", target, "", "X-Original-Method", "GET", "X-Original-URL", target), 401, "authentication_required")
+}
+
+func TestVerify_MisspeltQuery(t *testing.T) {
+	t.Parallel()
+	e := apitest.Start(t, allowUnrouted)
+	key := e.PutKey(nil)
+	ask := func(query, uri string) apitest.Answer {
+		return e.Do("GET", "/api/v1/auth/verify?"+query, "", "X-API-Key", key, "X-Forwarded-Method", "GET", "X-Forwarded-Uri", uri)
+	}
+	for _, query := range []string{
+		"scopes=admin:write", "Scope=a", "scope[]=a", "scpoe=a", "required_scopes=a", "anonymous=false", "anonymous=Deny", "anonymous", "anonymus=deny",
+		"allow_anonymous=false", "described=1&amp;scope=a",
+	} {
+		e.Want(e.Do("GET", "/api/v1/auth/verify?"+query, "", "X-API-Key", key), 400, "malformed_request")
+		e.Want(ask(query, "/"), 400, "malformed_request")
+		// In these two, the query is the client's.
+		e.Want(ask(query, "/?"+query), 200, "")
+		e.Want(e.Do("GET", "/api/v1/auth/verify/envoy/a?"+query, "", "X-API-Key", key), 200, "")
+	}
+	for _, query := range []string{"anonymous=allow", "site=a", "rd=https://a.example/scope", "code=1"} {
+		e.Want(ask(query, "/"), 200, "")
 	}
 }

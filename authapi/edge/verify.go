@@ -1,9 +1,8 @@
 package edge
 
 import (
+	"cmp"
 	"net/http"
-
-	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
@@ -30,21 +29,24 @@ func (e *Edge) verify(c *Call) error {
 // readCheck finds what the request that a check describes has to meet.
 func (e *Edge) readCheck(c *Call) {
 	c.described.read(c.to.route.verify, &c.HTTP.Request, c.Header, c.Client.Trusted)
-	d := &c.described.forwardedRequest
+	d, query := &c.described.forwardedRequest, &c.described.options
+	if c.to.route.verify != dialectEnvoy { // Envoy sends the client's query
+		*query = readOptions(c.HTTP.QueryArgs())
+	}
 	var n route.Requirement // without a description, the check is of the credential and the query alone
-	var site route.SiteVerdict
-	switch {
-	case e.lacksPath(c, d):
-		n.Bad = e.refusePathless(c)
-	case d.Given:
-		n, site = d.Need(c.Settings, c.Header, e.cfg.HTTP.RoutesDefaultAllow, e.cfg.HTTP.NoPreflights)
+	n.Bad = cmp.Or(c.refuseMisspelt(query), c.refuseForgedIdentity())
+	if n.Bad == nil && !c.hasPath() {
+		n.Bad = e.refusePathless(c, query)
+		query.needsCredential = true
+	}
+	if n.Bad == nil && d.Given {
+		n = d.Need(c.Settings, c.Settings.Sites(), c.Header, e.cfg.HTTP.RoutesDefaultAllow, e.cfg.HTTP.NoPreflights)
 	}
 	c.to.enterDescribed(n)
-	c.noteSite(site)
 }
 
 func (e *Edge) decideCheck(c *Call) error {
-	d, n := &c.described.forwardedRequest, &c.to.need
+	query, n := &c.described.options, &c.to.need
 	if allowed := n.Access.Networks; allowed != nil {
 		if outside := e.checkSender(allowed, c.arrival(), c.described.asked != nil); outside != nil {
 			return c.refuseAddress(outside)
@@ -57,16 +59,10 @@ func (e *Edge) decideCheck(c *Call) error {
 		}
 		return c.to.route.Handle(c)
 	}
-	var query checkOptions
-	if c.to.route.verify != dialectEnvoy { // Envoy sends the client's query
-		query.args = c.HTTP.QueryArgs()
-	}
-	asked := query.cost()
-	cost := c.raiseCost(asked)
-	c.recordCheck(query, asked)
-	refuseAnonymous := query.refusesAnonymous() || e.mayHidePath(c, d)
-	c.to.open = c.to.open && !refuseAnonymous
-	if err := e.auth.authenticate(c, cost, func() error { return c.permitDescribed(query, refuseAnonymous) }); err != nil {
+	cost := c.raiseCost(query.cost)
+	c.recordCheck(query)
+	c.to.open = c.to.open && !query.needsCredential
+	if err := e.auth.authenticate(c, cost, func() error { return c.permitDescribed(query) }); err != nil {
 		c.noteRefusedPreflight(err)
 		return err
 	}
@@ -86,9 +82,9 @@ func (c *Call) raiseCost(asked int64) int64 {
 }
 
 // recordCheck keeps the terms of a check for [Edge.Replay].
-func (c *Call) recordCheck(query checkOptions, asked int64) {
+func (c *Call) recordCheck(query *checkOptions) {
 	kept := &c.record.entry.Terms
-	kept.Pack(&requestlog.Terms{Via: requestlog.ViaForwardAuth, Method: c.described.method, Cost: asked})
+	kept.Pack(&requestlog.Terms{Via: requestlog.ViaForwardAuth, Method: c.described.method, Cost: query.cost})
 	if c.described.Given {
 		kept.AddFlags(requestlog.Described)
 	}
@@ -98,51 +94,18 @@ func (c *Call) recordCheck(query checkOptions, asked int64) {
 			kept.AddFlags(requestlog.Incomplete) // the proxy's headers are at fault
 		}
 	}
-	if query.args == nil {
+	if query.scoped == nil {
 		return
 	}
-	for key, scope := range query.args.All() {
+	for key, scope := range query.scoped.All() {
 		if string(key) == "scope" {
 			kept.AddScope(scope)
 		}
 	}
 }
 
-// checkOptions is the query of a check, in which an operator can tighten the rules. The zero value tightens nothing.
-type checkOptions struct{ args *fasthttp.Args }
-
-// cost returns the cost that the query states, or 0.
-func (q checkOptions) cost() int64 {
-	if q.args == nil {
-		return 0
-	}
-	asked, err := fasthttp.ParseUint(q.args.Peek("cost"))
-	if err != nil {
-		return 0
-	}
-	return int64(asked)
-}
-
-// refusesAnonymous reports whether the query requires a credential.
-func (q checkOptions) refusesAnonymous() bool {
-	return q.args != nil && (string(q.args.Peek("anonymous")) == "deny" || q.args.Has("scope"))
-}
-
-// permit returns a problem if the caller lacks a scope that the query names.
-func (q checkOptions) permit(who caller) error {
-	if q.args == nil || !q.args.Has("scope") {
-		return nil
-	}
-	for key, scope := range q.args.All() {
-		if string(key) == "scope" && (len(scope) == 0 || !who.has(string(scope))) {
-			return who.explainMissing(string(scope), problemScope(scope))
-		}
-	}
-	return nil
-}
-
 // permitDescribed returns why the request that a check describes may not pass.
-func (c *Call) permitDescribed(query checkOptions, refuseAnonymous bool) error {
+func (c *Call) permitDescribed(query *checkOptions) error {
 	n := &c.to.need
 	if n.Bad != nil {
 		return n.Bad
@@ -150,7 +113,7 @@ func (c *Call) permitDescribed(query checkOptions, refuseAnonymous bool) error {
 	if err := c.guardRoute(c.described.Host); err != nil {
 		return err
 	}
-	if refuseAnonymous && c.Principal.Method == credential.MethodAnonymous {
+	if query.needsCredential && c.Principal.Method == credential.MethodAnonymous {
 		return web.NoCredential()
 	}
 	if n.Rule != nil {
@@ -159,14 +122,6 @@ func (c *Call) permitDescribed(query checkOptions, refuseAnonymous bool) error {
 		}
 	}
 	return query.permit(c.caller())
-}
-
-// problemScope is web.MissingScope for a scope from a query. It names the scope only if that is safe in a header.
-func problemScope(scope []byte) *web.Problem {
-	if s := string(scope); web.ScopeToken(s) {
-		return web.MissingScope(s)
-	}
-	return web.MissingScope("*")
 }
 
 // handleVerify responds to a successful check with 200 and no body. Envoy accepts only 200, and nginx drops the connection after a

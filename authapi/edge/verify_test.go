@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -14,9 +15,15 @@ import (
 	"sluice/authapi/apitest"
 )
 
+// allowUnrouted lets a visitor pass a check that describes a request.
+func allowUnrouted(c *authapi.Config) {
+	apitest.TrustLoopback(c)
+	c.RoutesDefaultAllow = true
+}
+
 func TestVerify_IdentityHeaders(t *testing.T) {
 	t.Parallel()
-	e := apitest.StartRealTime(t, nil)
+	e := apitest.StartRealTime(t, allowUnrouted)
 	key := e.PutKey(nil, "events:read", "triggers:*")
 	for _, method := range []string{"GET", "HEAD", "POST", "PUT", "DELETE", "PATCH", "OPTIONS", "PROPFIND"} {
 		a := e.Do(method, "/api/v1/auth/verify", "", "X-API-Key", key)
@@ -36,7 +43,7 @@ func TestVerify_IdentityHeaders(t *testing.T) {
 		}
 		apitest.WantHeaders(t, a)
 	}
-	a := e.Do("GET", "/api/v1/auth/verify", "", "X-Auth-User", "root")
+	a := e.Described("GET", "/", "X-Auth-User", "root")
 	e.Want(a, 200, "")
 	for name, want := range map[string]string{"X-Auth-Method": "anonymous", "X-Auth-User": "", "X-Auth-Organization": "", "X-Auth-Key": "", "X-Auth-Scopes": ""} {
 		if got := a.Header.Values(name); len(got) != 1 || got[0] != want {
@@ -57,7 +64,7 @@ func TestVerify_RealIP(t *testing.T) {
 		{behind, "[2001:db8::7]:443", "2001:db8::7"},
 		{behind, "unknown", "127.0.0.1"},
 	} {
-		a := tt.node.Do("GET", "/api/v1/auth/verify", "", "X-Forwarded-For", tt.forwardedFor, "X-Real-IP", "192.0.2.66")
+		a := tt.node.Verify("X-API-Key", tt.node.PutKey(nil), "X-Forwarded-For", tt.forwardedFor, "X-Real-IP", "192.0.2.66")
 		if got := a.Header.Values("X-Real-IP"); len(got) != 1 || got[0] != tt.want {
 			t.Errorf("with X-Forwarded-For %q, X-Real-IP is %q, want %s", tt.forwardedFor, got, tt.want)
 		}
@@ -66,7 +73,12 @@ func TestVerify_RealIP(t *testing.T) {
 
 func TestVerify_Described(t *testing.T) {
 	t.Parallel()
-	e := apitest.StartRealTime(t, func(c *authapi.Config) { apitest.TrustLoopback(c); apitest.AddRoutes(c) })
+	e := apitest.StartRealTime(t, func(c *authapi.Config) {
+		apitest.TrustLoopback(c)
+		apitest.AddRoutes(c)
+		staff := []authapi.RouteRule{{Methods: []string{"GET"}, Scopes: []string{"admin:read", "admin:all"}}}
+		c.Routes = append(c.Routes, at("Admin.example.com", "/", staff), at("x.example", "/unused", anyKey))
+	})
 	reader, writer := e.PutKey(nil, "events:read"), e.PutKey(nil, "events:*")
 	admin := e.PutKey(nil, "*")
 	const path = "/api/v1/auth/verify"
@@ -101,7 +113,7 @@ func TestVerify_Described(t *testing.T) {
 		{"by host", path, []string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/x", "X-Forwarded-Host", "ADMIN.example.com:8443"}, admin, 200, ""},
 		{"by host, scopes", path, []string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/x", "X-Forwarded-Host", "admin.example.com."}, writer, 403, "insufficient_scope"},
 		{"host goes before prefix", path, []string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/api/v1/events", "X-Forwarded-Host", "admin.example.com"}, reader, 403, "insufficient_scope"},
-		{"not described", path, []string{"X-Forwarded-Host", "a", "X-Forwarded-Proto", "https"}, "", 200, ""},
+		{"not described", path, []string{"X-Forwarded-Host", "a", "X-Forwarded-Proto", "https"}, "", 403, "no_route"},
 		{"other dialect's headers", path, []string{"X-Original-URL", "/api/v1/events/private", "X-Original-Method", "GET"}, "", 403, "no_route"},
 		{"query tightens", path + "?anonymous=deny", fwd("GET", "/api/v1/events"), "", 401, "authentication_required"},
 		{"query's scope", path + "?scope=events:write", fwd("GET", "/api/v1/events"), reader, 403, "insufficient_scope"},
@@ -123,6 +135,12 @@ func TestVerify_Described(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			headers := tt.headers
+			switch {
+			case strings.Contains(tt.name, "by host"), strings.HasPrefix(tt.name, "host "):
+				headers = append(slices.Clip(headers), "X-Forwarded-Site", "admin.example.com")
+			case headers != nil, strings.Contains(tt.path, "envoy"):
+				headers = append(slices.Clip(headers), "X-Forwarded-Site", "x.example")
+			}
 			if tt.key != "" {
 				headers = append(headers[:len(headers):len(headers)], "X-API-Key", tt.key)
 			}
@@ -176,7 +194,7 @@ func TestVerify_Cost(t *testing.T) {
 			t.Errorf("%q: remaining %s, want %d", tt.query, got, left)
 		}
 	}
-	a := e.Do("GET", "/api/v1/auth/verify?cost=999999999999999999999", "", "X-API-Key", key)
+	a := e.Do("GET", "/api/v1/auth/verify?anonymous=deny&cost=999999999999999999999", "", "X-API-Key", key)
 	if a.Status != 200 && a.Status != 429 {
 		t.Errorf("status %d for an absurd cost", a.Status)
 	}
@@ -196,17 +214,18 @@ func TestVerify_RoutesDefaultAllow(t *testing.T) {
 func TestVerify_NeverReadsTheBody(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartRealTime(t, nil)
+	key := e.PutKey(nil)
 	conn, err := net.Dial("tcp", e.Addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
 	conn.SetDeadline(time.Now().Add(apitest.Timeout))
-	io.WriteString(conn, "POST /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n5\r\n")
+	io.WriteString(conn, "POST /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-API-Key: "+key+"\r\nTransfer-Encoding: chunked\r\n\r\n5\r\n")
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	if err != nil || resp.StatusCode != 200 {
 		t.Fatalf("response %v, error %v", resp, err)
 	}
 	big := strings.Repeat("x", 100<<10)
-	e.Want(e.Do("POST", "/api/v1/auth/verify", big), 200, "")
+	e.Want(e.Do("POST", "/api/v1/auth/verify", big, "X-API-Key", key), 200, "")
 }

@@ -18,9 +18,10 @@ func TestVerify_LengthWithoutBody(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartRealTime(t, func(c *authapi.Config) {
 		apitest.TrustLoopback(c)
-		c.Limit.Anonymous = apitest.Rule(1000)
+		c.Limit.APIKey = apitest.Rule(1000)
 		c.RoutesDefaultAllow = true
 	})
+	key := "X-API-Key: " + e.PutKey(nil) + "\r\n"
 	for _, target := range []string{
 		"/api/v1/auth/verify", "/api/v1/auth/verify?cost=1", "/api/v1/auth/verify/nginx", "/api/v1/auth/verify/envoy", "/api/v1/auth/verify/envoy/cart", "http://a/api/v1/auth/verify",
 	} {
@@ -28,7 +29,7 @@ func TestVerify_LengthWithoutBody(t *testing.T) {
 			for _, length := range []string{"1", "5", "9000", "100000", "3000000000"} {
 				for _, expect := range []string{"", "Expect: 100-continue\r\n"} {
 					w := dialWire(e)
-					request := method + " " + target + " HTTP/1.1\r\nHost: a\r\n" + expect + "Content-Length: " + length + "\r\n\r\n"
+					request := method + " " + target + " HTTP/1.1\r\nHost: a\r\n" + key + expect + "Content-Length: " + length + "\r\n\r\n"
 					io.WriteString(w.conn, request)
 					resp, err := http.ReadResponse(w.in, &http.Request{Method: method})
 					if err != nil || resp.StatusCode != 200 || !resp.Close {
@@ -46,7 +47,7 @@ func TestVerify_LengthWithoutBody(t *testing.T) {
 	// Where the body comes with the header, the connection goes on behind it.
 	w = dialWire(e)
 	for range 3 {
-		e.Want(w.send("POST /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\nhello"), 200, "")
+		e.Want(w.send("POST /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\n"+key+"Content-Length: 5\r\n\r\nhello"), 200, "")
 	}
 	e.Want(w.send("GET /livez HTTP/1.1\r\nHost: a\r\n\r\n"), 200, "")
 }
@@ -94,7 +95,7 @@ func TestVerify_LengthWithoutBodyOverTLS(t *testing.T) {
 	defer conn.Close()
 	conn.SetDeadline(time.Now().Add(apitest.Timeout))
 	w := &wire{t, conn, bufio.NewReader(conn)}
-	e.Want(w.send("POST /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\nhello"), 200, "")
-	e.Want(w.send("POST /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\n"), 200, "")
+	e.Want(w.send("POST /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\nhello"), 401, "")
+	e.Want(w.send("POST /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\n"), 401, "")
 	w.closes()
 }

@@ -258,7 +258,7 @@ func cellsAgree(t *testing.T, settings *effects.Settings) {
 				s.Clock.Advance(3 * time.Hour) // the next caller would find this limit spent
 			}
 			got := s.send(&request, check, body)
-			if diff := cmp.Diff(expected(c, r.Name, &got), got); diff != "" && !t.Failed() {
+			if diff := cmp.Diff(expected(c, r.Name, &got), got); diff != "" && !got.needsSite() && !t.Failed() {
 				t.Errorf("%s %s%s by %s %+v in %q from %v, response %q (-cell +server):\n%s", c.Method, c.Host, r.Path, c.Kind, c.Credential, c.SentIn, c.From, r.Name, diff)
 			}
 		}
@@ -335,8 +335,11 @@ func rowsCover(t *testing.T, seed uint64) {
 		for i, s := range servers {
 			check := (routes[i] != nil && routes[i].Upstreams == nil) || (routes[i] == nil && routes[1-i] != nil && !proxied)
 			outcomes = append(outcomes, s.send(c, check, ""))
-			outcomes[i].Code = ""
 		}
+		if outcomes[0].needsSite() || outcomes[1].needsSite() {
+			continue
+		}
+		outcomes[0].Code, outcomes[1].Code = "", ""
 		invalid := c.Kind == "other_token"
 		// Without a route, the usual places are read, and a token that is not valid there gets a 401.
 		invalidWithoutRoute := func(i int) bool {

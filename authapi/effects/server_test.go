@@ -203,6 +203,9 @@ type outcome struct {
 	Got    string // by the application
 }
 
+// needsSite reports whether a check was refused because no route names its host. The samples assume a proxy that names a fitting site.
+func (o *outcome) needsSite() bool { return o.Code == "site_mismatch" }
+
 var policyItem = regexp.MustCompile(`"([^"]+)";q=(\d+)`)
 
 // send sends a request of a new caller. c.Result is not read.
@@ -232,8 +235,13 @@ func (s *server) send(c *effects.Cell, check bool, body string) outcome {
 	}
 	method := c.Method
 	if check {
-		headers = append(headers, "X-Forwarded-Method", method, "X-Forwarded-Host", c.Host, "X-Forwarded-Uri", path)
+		headers = append(headers, "X-Forwarded-Method", method, "X-Forwarded-Host", c.Host, "X-Forwarded-Uri", path, "X-Forwarded-Site", c.Host)
 		method, path = http.MethodGet, edge.CheckPath
+	} else if path == edge.CheckPath {
+		path = apitest.CredentialCheck
+		if c.Kind == "visitor" { // this endpoint has the same limits
+			method, path = http.MethodGet, "/api/v1/health"
+		}
 	}
 	a := s.Do(method, path, body, headers...)
 	var record requestlog.Record

@@ -31,7 +31,7 @@ func TestRemovedHeaders_AreLoggedOnce(t *testing.T) {
 			t.Fatalf("got %v, want a 200 without the reserved headers", got)
 		}
 		a := e.Server.CheckDescribed(&authapi.Description{Method: "GET", Host: "a.example", Path: path})
-		if !e.Server.Withheld(&a, "x-auth-envoy") || e.Server.Withheld(&a, "x-forwarded-port") {
+		if !e.Server.Withheld(&a, "x-auth-envoy") || e.Server.Withheld(&a, "x-forwarded-proto") {
 			t.Fatal("Envoy would remove other headers than the reserved one")
 		}
 	}

@@ -45,14 +45,14 @@ func TestTrace_StateInSeveralLines(t *testing.T) {
 		for _, line := range tt.state {
 			headers = append(headers, "Tracestate", line)
 		}
-		e.Want(e.Do("GET", "/api/v1/auth/verify", "", headers...), 200, "")
+		e.Want(e.Visit(headers...), 200, "")
 		got := spans.GetSpans()
 		if len(got) != 1 || got[0].SpanContext.TraceID().String() != parent[3:35] || got[0].SpanContext.TraceState().String() != tt.want {
 			t.Errorf("%q: spans %+v, want the parent's trace with state %q", tt.state, got, tt.want)
 		}
 	}
 	spans.Reset()
-	e.Want(e.Do("GET", "/api/v1/auth/verify", "", "Traceparent", parent, "Traceparent", parent), 200, "")
+	e.Want(e.Visit("Traceparent", parent, "Traceparent", parent), 200, "")
 	if got := spans.GetSpans(); len(got) != 1 || got[0].SpanContext.TraceID().String() == parent[3:35] {
 		t.Errorf("two parents: %+v, want a new trace", got)
 	}

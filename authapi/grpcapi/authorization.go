@@ -2,7 +2,6 @@ package grpcapi
 
 import (
 	"context"
-	"net"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -14,7 +13,6 @@ import (
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 	rpcstatus "google.golang.org/genproto/googleapis/rpc/status"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"sluice/authapi"
@@ -35,17 +33,21 @@ const (
 	extensionSite      = "sluice_site" // as the header X-Forwarded-Site
 )
 
+const forwardedHost = "X-Forwarded-Host"
+
 // Check implements the service.
 func (a *authorization) Check(ctx context.Context, req *authv3.CheckRequest) (*authv3.CheckResponse, error) {
 	d, err := a.descriptionOf(req.GetAttributes())
 	if err != nil {
 		return nil, err
 	}
-	d.Done, d.Proxy = ctx.Done(), peerAddress(ctx)
+	d.Done = ctx.Done()
 	answer := a.server.api.CheckDescribed(d)
 	switch {
 	case answer.Status == http.StatusOK:
-		names := append(a.server.api.IdentityHeaderNames(), edge.RealIPHeader)
+		// An application that trusts its proxy must get no other host than the one that was checked.
+		answer.Headers = append(answer.Headers, authapi.HeaderPair{Name: forwardedHost, Value: d.Host})
+		names := append(a.server.api.IdentityHeaderNames(), edge.RealIPHeader, forwardedHost)
 		if slices.ContainsFunc(answer.Headers, isAuthorization) { // the route forwards tokens
 			names = append(names, "Authorization")
 		}
@@ -59,16 +61,6 @@ func (a *authorization) Check(ctx context.Context, req *authv3.CheckRequest) (*a
 		return nil, status.Error(codes.Unavailable, "this node cannot decide now; nothing was spent")
 	}
 	return denied(answer), nil
-}
-
-// peerAddress returns the address of a call's sender, or the zero address if it has none.
-func peerAddress(ctx context.Context) netip.Addr {
-	sender, ok := peer.FromContext(ctx)
-	if !ok {
-		return netip.Addr{}
-	}
-	tcp, _ := sender.Addr.(*net.TCPAddr)
-	return tcp.AddrPort().Addr().Unmap()
 }
 
 func isAuthorization(h authapi.HeaderPair) bool { return h.Name == "Authorization" }
@@ -107,9 +99,13 @@ func (a *authorization) descriptionOf(from *authv3.AttributeContext) (*authapi.D
 	}
 	extensions := from.GetContextExtensions()
 	d.Scopes, d.Site = strings.Fields(extensions[extensionScope]), extensions[extensionSite]
-	switch text := extensions[extensionAnonymous]; text {
-	case "", "allow":
-	case "deny":
+	_, hasScope := extensions[extensionScope]
+	if hasScope && len(d.Scopes) == 0 {
+		return nil, status.Error(codes.InvalidArgument, "context_extensions.scope must not be empty: name a scope, or leave it out")
+	}
+	switch text, given := extensions[extensionAnonymous]; {
+	case !given, text == "allow":
+	case text == "deny":
 		d.DenyAnonymous = true
 	default:
 		return nil, status.Errorf(codes.InvalidArgument, "context_extensions.anonymous must be deny or allow")

@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"sluice/authapi"
-	"sluice/authapi/warning"
 	"sluice/limiter"
 )
 
@@ -28,7 +27,6 @@ func routed(c *authapi.Config) {
 			{Methods: []string{"*"}, Scopes: []string{"events:write"}, Cost: 5},
 		}},
 		{Name: "private", PathPrefix: "/private", Rules: []authapi.RouteRule{{Methods: []string{"GET"}}}},
-		{Name: "admin", Host: "admin.example.com", PathPrefix: "/", Rules: []authapi.RouteRule{{Methods: []string{"GET"}, Scopes: []string{"admin:read"}}}},
 	}
 }
 
@@ -304,7 +302,6 @@ func TestCheck_AsOverHTTP(t *testing.T) {
 		{"as a bearer", asked{method: "GET", host: "x.example", path: "/private", headers: map[string]string{"authorization": "Bearer " + key}}, 200},
 		{"raw headers", asked{method: "GET", host: "x.example", path: "/private", headers: map[string]string{"x-api-key": key}, raw: true}, 200},
 		{"a scope that it lacks", asked{method: "POST", host: "x.example", path: "/events", headers: map[string]string{"x-api-key": key}}, 403},
-		{"by host", asked{method: "GET", host: "admin.example.com:8443", path: "/", headers: map[string]string{"x-api-key": key}}, 403},
 		{"a made-up key", asked{method: "GET", host: "x.example", path: "/events", headers: map[string]string{"x-api-key": other}}, 401},
 		{"a mistyped key", asked{method: "GET", host: "x.example", path: "/events", headers: map[string]string{"x-api-key": key + "x"}}, 401},
 		{"no key at all", asked{method: "GET", host: "x.example", path: "/events", headers: map[string]string{"x-api-key": "hello"}}, 401},
@@ -321,7 +318,6 @@ func TestCheck_AsOverHTTP(t *testing.T) {
 		{"an overridden method", asked{method: "GET", host: "x.example", path: "/events", headers: map[string]string{"x-http-method-override": "POST"}}, 401},
 		{"an overridden method in another spelling", asked{method: "GET", host: "x.example", path: "/events", headers: map[string]string{"x_http_method": "post"}}, 401},
 		{"a preflight", asked{method: "OPTIONS", host: "x.example", path: "/private", headers: map[string]string{"origin": "https://a.example", "access-control-request-method": "GET"}}, 200},
-		{"no host", asked{method: "GET", host: "", path: "/events"}, 403},
 		{"two slashes", asked{method: "GET", host: "x.example", path: "//events"}, 403},
 		{"the client's own query", asked{method: "GET", host: "x.example", path: "/events?page=2"}, 200},
 		{"behind a load balancer", asked{method: "GET", host: "x.example", path: "/events", source: "10.1.2.3", headers: map[string]string{"x-forwarded-for": "198.51.100.7"}}, 200},
@@ -345,6 +341,7 @@ func TestCheck_AsOverHTTP(t *testing.T) {
 				if resp.GetOkResponse() == nil || resp.GetStatus().GetCode() != 0 {
 					t.Fatalf("over gRPC: %v, want it allowed", resp)
 				}
+				headers["X-Forwarded-Host"] = []string{tt.ask.host} // over HTTP, envoy.yaml sets it
 				given := resp.GetOkResponse().GetHeaders()
 				for _, h := range append(given[:len(given):len(given)], resp.GetOkResponse().GetResponseHeadersToAdd()...) {
 					wantHeader(t, headers, h)
@@ -464,6 +461,7 @@ func TestCheck_ContextExtensions(t *testing.T) {
 	}
 	for name, extensions := range map[string]map[string]string{
 		"cost": {"cost": "much"}, "cost below 1": {"cost": "0"}, "anonymous": {"anonymous": "maybe"},
+		"anonymous empty": {"anonymous": ""}, "scope empty": {"scope": " "},
 	} {
 		ask.extensions = extensions
 		_, err := authv3.NewAuthorizationClient(s.conn).Check(within(t), ask.request())
@@ -474,21 +472,40 @@ func TestCheck_ContextExtensions(t *testing.T) {
 func TestCheck_Site(t *testing.T) {
 	t.Parallel()
 	s := newService(t, func(c *authapi.Config) {
-		routed(c)
-		c.Routes = append(c.Routes, authapi.Route{Host: "www.example.com", PathPrefix: "/", Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}}})
+		c.Routes = []authapi.Route{
+			{Host: "admin.example.com", PathPrefix: "/"},
+			{Host: "www.example.com", PathPrefix: "/", Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}}},
+		}
 	})
-	for site, want := range map[string]codes.Code{"admin.example.com": codes.PermissionDenied, "*": codes.PermissionDenied, "www.example.com": codes.OK, "": codes.OK} {
+	for site, want := range map[string]codes.Code{
+		"admin.example.com": codes.PermissionDenied, "*": codes.PermissionDenied, "": codes.PermissionDenied, "www.example.com": codes.OK,
+	} {
 		// Only the operator's extension counts.
 		ask := asked{
-			method: "GET", host: "www.example.com", path: "/",
+			method: "GET", host: "www.example.com:8443", path: "/",
 			headers: map[string]string{"x-forwarded-site": "www.example.com"}, extensions: map[string]string{"sluice_site": site},
 		}
 		if got := codes.Code(s.authorize(ask).GetStatus().GetCode()); got != want {
 			t.Errorf("at the site %q: got %s, want %s", site, got, want)
 		}
 	}
-	if got := s.api.Warnings().Subjects(warning.CheckWithoutSite); !slices.Equal(got, []string{"127.0.0.1"}) {
-		t.Errorf("the warning names %q, want Envoy's address", got)
+}
+
+// By default, Envoy passes a client's X-Forwarded-Host and X-Forwarded-Port on.
+func TestCheck_ApplicationGetsTheCheckedHost(t *testing.T) {
+	t.Parallel()
+	s := newService(t, routed)
+	forged := map[string]string{"x-forwarded-host": "paid.example.com", "x-forwarded-port": "8443"}
+	for _, raw := range []bool{false, true} {
+		ok := s.authorize(asked{method: "GET", host: "free.example.com", path: "/events", headers: forged, raw: raw}).GetOkResponse()
+		replaced := slices.ContainsFunc(ok.GetHeaders(), func(h *corev3.HeaderValueOption) bool {
+			return h.GetHeader().GetKey() == "X-Forwarded-Host" && h.GetHeader().GetValue() == "free.example.com" &&
+				h.GetAppendAction() == corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD
+		})
+		removed := ok.GetHeadersToRemove()
+		if !replaced || !slices.Contains(removed, "x-forwarded-port") || slices.Contains(removed, "x-forwarded-host") {
+			t.Errorf("got %v, want the checked host, and no port", ok)
+		}
 	}
 }
 

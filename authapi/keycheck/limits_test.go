@@ -99,7 +99,7 @@ func TestKeyVerify_FailuresCountForTheAddress(t *testing.T) {
 			for i, code := range []string{"rate_limit_exceeded", "valid", "invalid_credential"} {
 				apitest.WantFields(t, answers[i], object{"code": code})
 			}
-			if a := e.Send("GET", "/api/v1/auth/verify", "", nil, "X-Forwarded-For", ip); a.Status != tc.atGateway {
+			if a := e.Send("GET", "/api/v1/health", "", nil, "X-Forwarded-For", ip); a.Status != tc.atGateway {
 				t.Errorf("the address itself gets %d, want %d", a.Status, tc.atGateway)
 			}
 		})

@@ -64,7 +64,7 @@ func keyPaths(e *apitest.API, caller string) map[string]func(key string) bool {
 			return report.Valid
 		},
 	}
-	for _, path := range []string{"/api/v1/auth/verify", "/api/v1/auth/me", "/app"} {
+	for _, path := range []string{apitest.CredentialCheck, "/api/v1/auth/me", "/app"} {
 		paths[path+", X-API-Key"] = func(key string) bool { return passes(e.Do("GET", path, "", "X-API-Key", key)) }
 		paths[path+", Authorization"] = func(key string) bool { return passes(e.Do("GET", path, "", "Authorization", "Bearer "+key)) }
 	}
@@ -150,7 +150,7 @@ func TestImportedKey_OnANodeThatIsBehind(t *testing.T) {
 		return key
 	}
 	for _, form := range []string{"UUID", "three parts", "like a refresh token", "wrong checksum, test"} {
-		for _, name := range []string{"/api/v1/auth/verify, X-API-Key", "/api/v1/auth/verify, Authorization", "token, form", "keys/verify", "introspection"} {
+		for _, name := range []string{apitest.CredentialCheck + ", X-API-Key", apitest.CredentialCheck + ", Authorization", "token, form", "keys/verify", "introspection"} {
 			if !paths[name](coming(form)) {
 				t.Errorf("%s: %s refuses the key", form, name)
 			}

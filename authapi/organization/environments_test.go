@@ -40,7 +40,10 @@ func TestEnvironment_Header(t *testing.T) {
 	for credential, want := range map[string]string{apitest.SecretOf(live): "live", apitest.SecretOf(test): "test", e.KeyToken(test, ""): "test", p.Token: "", "": ""} {
 		for _, path := range []string{"/api/v1/auth/verify", "/api/v1/auth/verify/nginx", "/api/v1/auth/verify/envoy/api/v1/events", "/api/v1/events"} {
 			headers := []string{"X-Auth-Environment", "forged", "X_Auth_Environment", "forged", "Remote-Environment", "forged"}
-			if path == "/api/v1/auth/verify/nginx" {
+			switch path {
+			case "/api/v1/auth/verify":
+				headers = append(headers, "X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/api/v1/events")
+			case "/api/v1/auth/verify/nginx":
 				headers = append(headers, "X-Original-Method", "GET", "X-Original-URL", "http://a/api/v1/events")
 			}
 			a := e.Send("GET", path, credential, nil, headers...)

@@ -39,7 +39,7 @@ func TestNoBasicLimit_EveryWay(t *testing.T) {
 	t.Parallel()
 	e := startTiles(t, tilesBy(authapi.ByKey))
 	key := e.PutKey(nil)
-	e.WantLeft(e.Do("GET", "/api/v1/auth/verify?cost=100", "", "X-API-Key", key), 200, "api_key=0")
+	e.WantLeft(e.Do("GET", "/api/v1/auth/verify?anonymous=deny&cost=100", "", "X-API-Key", key), 200, "api_key=0")
 	e.WantEveryWay("with the basic limit used up", e.EveryWay("GET", "/tiles/1", "X-API-Key", key), 200, "")
 	e.WantEveryWay("at another route", e.EveryWay("GET", "/other", "X-API-Key", key), 429, "rate_limit_exceeded")
 	a := e.Do("GET", "/tiles/1", "", "X-API-Key", key)

@@ -22,7 +22,7 @@ type Bypass struct {
 	Method string
 	// Wanted is the rule of the guarded route.
 	Wanted *route.Rule
-	// Policy is a quota or a balance that the request does not spend, if the guard is the payment. In a crossing, it may spend less.
+	// Policy is a quota or a balance that the request does not spend, if the guard is the payment.
 	Policy string
 }
 
@@ -55,8 +55,6 @@ type bypassSearch struct {
 	// admitted caches the callers that a rule admits.
 	admitted map[*route.Rule]*big.Int
 	scratch  big.Int
-	// ofSites means that the routes lead to two applications, so that only the same payment counts. See [bypassSearch.underpaid].
-	ofSites bool
 }
 
 type callerKind struct {
@@ -104,7 +102,6 @@ func newBypassSearch(set *Set) *bypassSearch {
 		}
 	}
 	s.methods = slices.Concat(usualMethods, []string{http.MethodHead, http.MethodOptions})
-	s.routes[0].byMethod = map[string]*toll{} // for requests without a route
 	var named []string
 	for _, r := range set.Routes() {
 		at := &s.routes[r.Slot()]
@@ -244,9 +241,6 @@ func (p *sellingPolicy) chargesAt(r *route.CompiledRoute) bool {
 func (s *bypassSearch) unpaid(reach *route.Reach, own, wanted *route.Rule, ownToll, wantedToll *toll) string {
 	if !charges(wanted, wantedToll) || reach.OpensOnPurpose(own) {
 		return ""
-	}
-	if s.ofSites {
-		return s.underpaid(reach, own, wanted, ownToll, wantedToll)
 	}
 	if own.Cost == 0 && reach.Decides(func(rule *route.Rule) bool { return rule.Cost == 0 }) {
 		return ""

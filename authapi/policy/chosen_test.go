@@ -123,10 +123,11 @@ func TestChosen_NoWayAround(t *testing.T) {
 	e.Want(e.Do("GET", "/", "", "Host", "a.sites.example", "X-Forwarded-Host", "www.sites.example"), 400, "malformed_request")
 	e.Want(e.Do("GET", "/", "", "Host", "internal", "X-Forwarded-Host", "www.sites.example"), 200, "")
 
-	e = startTenants(t, at("shop"), "path:tenant")
+	atShop := func(c *authapi.Config) { c.Routes, c.Limit.Policies[0].Routes = c.Routes[:2], []string{"shop"} }
+	e = startTenants(t, atShop, "path:tenant")
 	e.Want(e.Described("GET", "/t/acme/%C3/orders"), 400, "malformed_request")
 	for _, by := range []authapi.Dimension{"address", "header:X-Tenant"} {
-		e = startTenants(t, at("shop"), by)
+		e = startTenants(t, atShop, by)
 		for i, path := range []string{"/t/acme/%C3/orders", "/T/acme/%C3/orders"} {
 			wantTenantLeft(t, fmt.Sprintf("%s by %s", path, by), e.Described("GET", path, "X-Tenant", "acme"), 49-i)
 		}
@@ -153,8 +154,9 @@ func TestChosen_OwnHeadersCountSluicesValue(t *testing.T) {
 
 	e = startTenants(t, func(c *authapi.Config) { c.Routes, c.Identity.Owner = c.Routes[:2], "X-Customer" }, "header:x_customer")
 	keyOf := func(owner string) string { return e.PutKey(func(k *state.APIKey) { k.Owner = owner }) }
-	e.WantEveryWay("a forged owner", e.EveryWay("GET", "/", "X-API-Key", keyOf("acme"), "X-Customer", "beta"), 200, "")
-	wantTenantLeft(t, "the same owner", e.Do("GET", "/", "", "X-API-Key", keyOf("acme")), 44)
+	wantTenantLeft(t, "a forged owner", e.Do("GET", "/", "", "X-API-Key", keyOf("acme"), "X-Customer", "beta"), 49)
+	e.WantEveryWay("the same owner", e.EveryWay("GET", "/", "X-API-Key", keyOf("acme")), 200, "")
+	wantTenantLeft(t, "once more", e.Do("GET", "/", "", "X-API-Key", keyOf("acme")), 43)
 	wantTenantLeft(t, "the forged owner", e.Do("GET", "/", "", "X-API-Key", keyOf("beta")), 49)
 	wantTenantLeft(t, "no owner", e.Do("GET", "/", "", "X-Customer", "acme"), 49)
 }
@@ -222,7 +224,7 @@ func flood(t *testing.T, values, maxBuckets int) {
 	e := startTenants(t, func(c *authapi.Config) {
 		apitest.UseLog(t, c, func(l *limiter.Config) { l.MaxBuckets = maxBuckets })
 		c.Limit.Policies[0].Rule = apitest.Rule(1e9)
-		c.Limit.Policies[0].Routes = []string{"app"}
+		c.Routes, c.Limit.Policies[0].Routes = c.Routes[:2], []string{"app"}
 		other := apitest.PolicyBy("other", apitest.Rule(50), "path:tenant")
 		other.Routes = []string{"shop"}
 		c.Limit.Policies = append(c.Limit.Policies, other)

@@ -24,7 +24,7 @@ func TestDecisions_ByPolicy(t *testing.T) {
 		})
 	}
 	for range 7 {
-		e.Do("GET", "/api/v1/auth/verify", "")
+		e.Visit()
 	}
 	all.Wait()
 	if got := apitest.Decisions(t, e.Server, "api_key"); got.Admitted != 40 || got.Refused != 0 {
@@ -34,7 +34,7 @@ func TestDecisions_ByPolicy(t *testing.T) {
 		t.Errorf("anonymous: got %+v, want 5 admitted and 2 refused", got)
 	}
 	e.Limits.Undecided.Store(true)
-	e.Do("GET", "/api/v1/auth/verify", "")
+	e.Visit()
 	if got := apitest.Decisions(t, e.Server, "anonymous"); got.Undecided != 1 {
 		t.Errorf("anonymous: got %+v, want 1 undecided", got)
 	}

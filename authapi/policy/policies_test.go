@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -85,7 +86,7 @@ func TestPolicies_ByOrganizationKeyAndUser(t *testing.T) {
 	e.WantLeft(e.Verify("X-API-Key", elsewhere), 200, "api_key=99 org=2 keys=59")
 	token := apitest.SignedIn(t, e.Server, e.Cluster)
 	e.WantLeft(e.Verify("Authorization", "Bearer "+token), 200, "user=99 org=2 users=49")
-	e.WantLeft(e.Verify(), 200, "anonymous=9")
+	e.WantLeft(e.Visit(), 200, "anonymous=9")
 }
 
 func TestPolicies_ByPlan(t *testing.T) {
@@ -154,7 +155,7 @@ func TestPolicies_FailedCredential(t *testing.T) {
 	unknown, _ := apitest.NewKey()
 	e.WantLeft(e.Verify("X-API-Key", "nonsense"), 401, "anonymous=9 hour=2")
 	e.WantLeft(e.Verify("X-API-Key", unknown), 401, "anonymous=8 hour=1")
-	e.WantLeft(e.Verify(), 200, "anonymous=7 hour=0")
+	e.WantLeft(e.Visit(), 200, "anonymous=7 hour=0")
 	// An address that any of its policies refuses drives only ten probes a second.
 	before := e.Cluster.CatchUps()
 	a := e.Verify("X-API-Key", unknown)
@@ -341,6 +342,7 @@ func TestLimits_TokenBucketHeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg, _, _, _ := apitest.NewConfig(func(c *authapi.Config) {
 			c.Limit.Anonymous = limiter.Rule{Limit: 2, Window: 7200, Algorithm: limiter.TokenBucket, Burst: 3}
+			c.TrustedProxies, c.RoutesDefaultAllow = []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0")}, true
 			apitest.UseLog(t, c)
 		})
 		srv, err := authapi.New(cfg)
@@ -350,7 +352,7 @@ func TestLimits_TokenBucketHeaders(t *testing.T) {
 		defer srv.Shutdown(t.Context())
 		want := func(query string, status int, headers map[string]string) (body string) {
 			t.Helper()
-			h := apitest.NewHot(t, srv.Handler(), "GET /api/v1/auth/verify"+query+" HTTP/1.1\r\nHost: a\r\n\r\n")
+			h := apitest.NewHot(t, srv.Handler(), "GET /api/v1/auth/verify"+query+" HTTP/1.1\r\nHost: a\r\nX-Forwarded-Uri: /\r\n\r\n")
 			if got := h.Run(); got != status {
 				t.Fatalf("%q: status %d, want %d; body %s", query, got, status, h.Ctx.Response.Body())
 			}

@@ -38,7 +38,7 @@ func TestUsage_EveryWayIn(t *testing.T) {
 	made := u.CreateKey(u.Ada.Token, u.Ada.Org, "events:read")
 	id, key := made["id"].(string), made["key"].(string)
 	for path, status := range map[string]int{
-		"/api/v1/auth/verify": 200, "/api/v1/auth/me": 200, "/up": 429, // admitted: the 429 is the upstream's
+		apitest.CredentialCheck: 200, "/api/v1/auth/me": 200, "/up": 429, // admitted: the 429 is the upstream's
 		"/api/v1/auth/verify?scope=events:write": 403, "/broken": 502,
 	} {
 		if a := u.Send("GET", path, key, nil); a.Status != status {
@@ -55,7 +55,7 @@ func TestUsage_EveryWayIn(t *testing.T) {
 		}
 	}
 	u.Want(u.Send("DELETE", apitest.KeysPath+id, u.Ada.Token, nil), 204, "")
-	u.Want(u.Send("GET", "/api/v1/auth/verify", key, nil), 401, "invalid_credential")
+	u.Want(u.Send("GET", apitest.CredentialCheck, key, nil), 401, "invalid_credential")
 	u.WantCSV("?by=key,user", id+",,5,1,3,5,0,0", ","+u.Ada.ID+",3,0,0,0,0,0")
 	row := `[{"key":"` + id + `","key_id":"` + id + `","admitted":5,"refused":1,"failed":3}]`
 	if a := u.Get("/top?by=key&limit=1"); !strings.Contains(a.Body, `"complete":true,"busiest":`+row+`,"most_refused":`+row) {
@@ -85,7 +85,7 @@ func TestUsage_OfOwnersAndVerifications(t *testing.T) {
 	for _, body := range []object{{"owner": "elsewhere", "allowed_networks": []string{"192.0.2.0/24"}}, {"owner": "off", "enabled": false}} {
 		change(body)
 		verify(object{})
-		u.Send("GET", "/api/v1/auth/verify", key, nil)
+		u.Send("GET", apitest.CredentialCheck, key, nil)
 	}
 	u.WantCSV("?by=owner&key="+made["id"].(string), "acme,1,1,4,60,0,0", "elsewhere,0,0,2,0,0,0", "off,0,0,2,0,0,0")
 }

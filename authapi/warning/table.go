@@ -32,9 +32,7 @@ const (
 	pathlessStatus = "{nodes} refused forward-auth checks in the last ten minutes, because {cure}. The log names the sender"
 	notBalanced    = "; send no check through a load balancer, which removes its path"
 	upgradeLog     = "a request goes to the upstream without its Upgrade header"
-	siteCure       = "In the file of each proxy, write its application's host as the site, in sluice_site or X-Forwarded-Site. " +
-		"Aliases of that host need the same guards. Write $host there only if the application tells hosts apart (docs/protect/proxies.md#several-hosts)"
-	renameCure = "if your application needs this header, give it another name (docs/protect/gateway.md#prepare-your-application)"
+	renameCure     = "if your application needs this header, give it another name (docs/protect/gateway.md#prepare-your-application)"
 )
 
 // The warnings. Those about a route have its name as their subject.
@@ -109,7 +107,8 @@ var (
 		Cure: "the sender of the check is not trusted to describe a request: if it is your proxy, add its address to trusted_proxies" + notBalanced,
 	})
 	CheckWithoutURI = declare(Kind{
-		Code: "check_without_forwarded_uri", Log: pathlessLog, Status: pathlessStatus,
+		Code: "check_without_forwarded_uri", Log: pathlessLog,
+		Status: pathlessStatus + ". If that is a program which asks only about a credential, it must add ?anonymous=deny",
 		Cure: "X-Forwarded-Uri names no path: make the proxy send X-Forwarded-Uri, X-Forwarded-Method and X-Forwarded-Host " +
 			"straight to a node, or send X-Original-URL and X-Original-Method to /api/v1/auth/verify/nginx" + notBalanced,
 	})
@@ -119,20 +118,6 @@ var (
 			"straight to a node, or use X-Forwarded-Uri and X-Forwarded-Method at /api/v1/auth/verify" + notBalanced,
 	})
 	PathlessChecks = []*Kind{CheckUntrusted, CheckWithoutURI, CheckWithoutURL}
-
-	// The subjects of these two are the senders' addresses. The host that needs the protection follows each.
-	CheckWithoutSite = declare(Kind{
-		Code: "check_without_site", ofSettings: true, Named: 3, Cure: siteCure,
-		Log: "a forward-auth check names no site, so a client can choose weaker rules with its Host header",
-		Status: "forward-auth checks from {subjects} named no site in the last ten minutes, " +
-			"so a client can evade that host's guards with another Host header. {cure}",
-	})
-	SiteWithoutRoute = declare(Kind{
-		Code: "site_without_route", ofSettings: true, Named: 3, Cure: siteCure,
-		Log: "a forward-auth check names a site that has no route for its path, although the client's host has one",
-		Status: "forward-auth checks from {subjects} named a site without a route in the last ten minutes, " +
-			"so that site's name protects nothing. {cure}",
-	})
 
 	RefusedPreflight = declare(Kind{
 		Code: "preflight_refused", ofSettings: true,

@@ -14,7 +14,7 @@ func (p *plan) buildRows() (rows []row) {
 	if p.earlier == "" {
 		return nil
 	}
-	for _, load := range []struct{ name, path string }{{"checks", apiclient.VerifyPath}, {"gateway", "/orders"}} {
+	for _, load := range []struct{ name, path string }{{"checks", apiclient.CredentialCheck}, {"gateway", "/orders"}} {
 		rows = append(rows, row{
 			Name: "two builds, " + load.name, referenceName: "earlier", reference: threeNodesOf(p.earlier, load.path), subject: threeNodesOf(p.sluice, load.path),
 		})

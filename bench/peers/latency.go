@@ -190,7 +190,7 @@ func (j *latencyJob) send(ctx context.Context, targets []string) (bench.PeerRoun
 	}
 	var sending sync.WaitGroup
 	var admitted, refused atomic.Int64
-	request, began := local.Get(apiclient.VerifyPath, "X-API-Key", local.AppendKey), time.Now()
+	request, began := local.Get(apiclient.CredentialCheck, "X-API-Key", local.AppendKey), time.Now()
 	for i := 0; i < len(micros) && ctx.Err() == nil; i++ {
 		client, due := i%l.Clients, began.Add(time.Duration(i)*interval)
 		node := client

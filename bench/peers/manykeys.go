@@ -105,5 +105,5 @@ func startWithKeys(ctx context.Context, p *plan, dir string, cfg local.ClusterCo
 }
 
 func verifyLoop(s *server) local.Loop {
-	return local.Loop{Targets: s.targets, Request: local.Get(apiclient.VerifyPath, "X-API-Key", local.AppendKey)}
+	return local.Loop{Targets: s.targets, Request: local.Get(apiclient.CredentialCheck, "X-API-Key", local.AppendKey)}
 }

@@ -298,7 +298,7 @@ const (
 	nginxAuth    = `location / { auth_request /check; }
     location = /check {
       internal;
-      proxy_pass http://check/api/v1/auth/verify;
+      proxy_pass http://check/api/v1/auth/verify?anonymous=deny;
       proxy_http_version 1.1;
       proxy_set_header Connection "";
       proxy_set_header Content-Length "";

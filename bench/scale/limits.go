@@ -109,7 +109,7 @@ func (l *Limits) measureRun(ctx context.Context, r *LimitsReport, row *LimitsRow
 		return run, err
 	}
 	defer c.close()
-	loop := local.Loop{Targets: c.URLs, Connections: l.Connections, Request: local.Get(apiclient.VerifyPath, "X-API-Key", local.AppendKey)}
+	loop := local.Loop{Targets: c.URLs, Connections: l.Connections, Request: local.Get(apiclient.CredentialCheck, "X-API-Key", local.AppendKey)}
 	if err := c.ImportKeys(ctx, owners); err != nil {
 		return run, err
 	}

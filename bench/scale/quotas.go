@@ -86,7 +86,7 @@ func (q *Quotas) Run(ctx context.Context) (*QuotasReport, error) {
 }
 
 func (q *Quotas) loop(c *cluster) *local.Loop {
-	return &local.Loop{Targets: c.URLs, Connections: q.Connections, Request: local.Get(apiclient.VerifyPath, "X-API-Key", local.AppendKey)}
+	return &local.Loop{Targets: c.URLs, Connections: q.Connections, Request: local.Get(apiclient.CredentialCheck, "X-API-Key", local.AppendKey)}
 }
 
 // measureBusy loads both clusters in turn with key 0. An additional first round warms them up; its waits count too.

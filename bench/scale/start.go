@@ -92,7 +92,7 @@ func (s *Start) measureRound(ctx context.Context, r *StartReport, row *StartRow,
 		return err
 	}
 	row.Seconds, row.Memory = append(row.Seconds, took), row.Memory.max(c.memory())
-	loop := local.Loop{Targets: c.URLs, Request: local.Get(apiclient.VerifyPath, "X-API-Key", local.AppendKey)}
+	loop := local.Loop{Targets: c.URLs, Request: local.Get(apiclient.CredentialCheck, "X-API-Key", local.AppendKey)}
 	_, err := r.measure(nil, func() (local.Result, error) { return loop.Each(ctx, row.Size-1, row.Size) })
 	return err
 }

@@ -46,11 +46,11 @@ func (k *Keys) startSubject(ctx context.Context, nodes, most int) (*subject, err
 		return nil, err
 	}
 	s := &subject{cluster: c, api: apiclient.New(c.URLs[0], apiclient.Trust{}, option.DefaultTimeout, k.Progress)}
-	s.loop = local.Loop{Targets: c.URLs, Connections: k.Connections, Request: local.Get(apiclient.VerifyPath, "X-API-Key", local.AppendKey)}
+	s.loop = local.Loop{Targets: c.URLs, Connections: k.Connections, Request: local.Get(apiclient.CredentialCheck, "X-API-Key", local.AppendKey)}
 	if k.Credential != tokens {
 		return s, nil
 	}
-	s.loop.Request = local.Get(apiclient.VerifyPath, "Authorization", func(dst []byte, i int) []byte {
+	s.loop.Request = local.Get(apiclient.CredentialCheck, "Authorization", func(dst []byte, i int) []byte {
 		return append(append(dst, "Bearer "...), s.tokens[i]...)
 	})
 	s.users = make([]account, min(tokenUsers, most))

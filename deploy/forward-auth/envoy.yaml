@@ -36,6 +36,12 @@ static_resources:
                         - remove: x-rewrite-url
                         - remove: x-original-method
                         - remove: forwarded
+                        - remove: x-forwarded-host
+                        - remove: x-forwarded-port
+                        - remove: x-forwarded-method
+                        - remove: x-forwarded-uri
+                        - remove: x-forwarded-site
+                        - remove: x-forwarded-retry
                         # X-Auth-User, X-Auth-Environment and the others come from the check's answer alone.
                         - remove_on_match: { key_matcher: { safe_regex: { regex: "x-auth-.*" } } }
                 route_config:
@@ -45,6 +51,9 @@ static_resources:
                   # A site with its own login needs authorization. If all its routes have credentials = [], take that name off this list.
                   # If only some have, use the check over gRPC.
                   request_headers_to_remove: [authorization, x-api-key]
+                  # The application gets no other host than the one that was checked.
+                  request_headers_to_add:
+                    - { header: { key: x-forwarded-host, value: "%REQ(:AUTHORITY)%" }, append_action: OVERWRITE_IF_EXISTS_OR_ADD }
                   virtual_hosts:
                     - name: app
                       domains: ["*"]
@@ -71,25 +80,19 @@ static_resources:
                       transport_api_version: V3
                       failure_mode_allow: false # vital: a request passes only where Sluice says so
                       status_on_error: { code: ServiceUnavailable }
-                      # What goes along besides method, host, path and Authorization.
+                      # What goes along besides method, host, path and Authorization. Add each other header that a route or a limit reads.
                       allowed_headers:
                         patterns:
-                          - { exact: x-api-key, ignore_case: true }
+                          # A node needs these to find a key, the client, a method that is overridden, and a forged identity.
+                          - { prefix: x-, ignore_case: true } # vital
+                          - { prefix: remote-, ignore_case: true } # vital
                           - { exact: sec-websocket-protocol, ignore_case: true }
-                          - { exact: x-forwarded-for, ignore_case: true }
-                          - { exact: x-forwarded-proto, ignore_case: true }
-                          - { exact: x-request-id, ignore_case: true }
                           # For routes with cookies = true. The check then gets all cookies: raise http.max_header_bytes if pages have many.
                           # - { exact: cookie, ignore_case: true }
-                          - { exact: x-csrf-token, ignore_case: true }
                           - { exact: sec-websocket-key, ignore_case: true }
                           # A browser's preflights are known by these.
                           - { exact: origin, ignore_case: true }
                           - { exact: access-control-request-method, ignore_case: true }
-                          # They override the method in some applications.
-                          - { exact: x-http-method-override, ignore_case: true } # vital
-                          - { exact: x-http-method, ignore_case: true } # vital
-                          - { exact: x-method-override, ignore_case: true } # vital
                       http_service:
                         path_prefix: /api/v1/auth/verify/envoy
                         server_uri: { uri: "http://sluice", cluster: sluice, timeout: 5s } # for all tries; 200 ms if left out

@@ -6,11 +6,10 @@
 local checks = "http://127.0.0.1:8001/api/v1/auth/verify?described=1"
 local timeout = 4000 -- milliseconds; more than its backend takes for two nodes
 
--- What a check is decided by. Nothing else of the client's goes along. The last three override the method in some applications; take them off
--- the request if they do not go along.
-local decisive = {
-  "authorization", "x-api-key", "sec-websocket-protocol", "origin", "access-control-request-method", "x-csrf-token", "sec-websocket-key",
-  "x-http-method-override", "x-http-method", "x-method-override", -- vital
+-- The check gets all other headers of the client. A node needs them to find a method that is overridden, or a forged identity.
+local withheld = {
+  ["host"] = true, ["cookie"] = true, ["connection"] = true, ["keep-alive"] = true, ["upgrade"] = true, ["te"] = true, ["expect"] = true,
+  ["content-length"] = true, ["transfer-encoding"] = true, ["x-forwarded-retry"] = true,
 }
 
 local identity = {
@@ -75,22 +74,16 @@ end
 
 core.register_action("sluice", { "http-req" }, function(txn)
   local client = txn.http:req_get_headers()
-  local headers = {
-    ["x-forwarded-method"] = { txn.sf:method() },
-    ["x-forwarded-uri"] = { txn.sf:pathq() },
-    ["x-forwarded-host"] = all(client, "host"),
-    ["x-forwarded-proto"] = all(client, "x-forwarded-proto"),
-    ["x-request-id"] = all(client, "x-request-id"),
-  }
-  local site = txn:get_var("txn.sluice_site") -- vital
-  if site then -- vital
-    headers["x-forwarded-site"] = { site } -- vital
-  end
-  for _, name in ipairs(decisive) do -- vital
-    if client[name] then -- vital
+  local headers = {}
+  for name in pairs(client) do -- vital
+    if not withheld[name] then -- vital
       headers[name] = all(client, name) -- vital
     end
   end
+  headers["x-forwarded-method"] = { txn.sf:method() }
+  headers["x-forwarded-uri"] = { txn.sf:pathq() }
+  headers["x-forwarded-host"] = all(client, "host")
+  headers["x-forwarded-site"] = { txn:get_var("txn.sluice_site") or "*" }
   -- The list that came along, and who sent it: "option forwardfor" is added behind this action.
   local hops = all(client, "x-forwarded-for")
   hops[#hops + 1] = txn.sf:src()

@@ -120,7 +120,7 @@ func TestRestore_IntoTheSameCluster(t *testing.T) {
 	passed := 2
 	for range 60 {
 		for _, m := range c.Members {
-			if status, _, _ := nodetest.Send(t, "GET", nodetest.PublicURL(m)+"/api/v1/auth/verify", "", nil); status == 200 {
+			if status, _, _ := nodetest.Send(t, "GET", nodetest.PublicURL(m)+"/api/v1/health", "", nil); status == 200 {
 				passed++
 			}
 		}

@@ -161,7 +161,7 @@ func TestContents_LeaderThatDiffersIsNamedAndStops(t *testing.T) {
 				if m == odd {
 					wantStatus, wantMetric = http.StatusServiceUnavailable, 1
 				}
-				for _, path := range []string{"/api/v1/auth/verify", "/readyz?noleader"} {
+				for _, path := range []string{"/api/v1/health", "/readyz?noleader"} {
 					if status, _, _ := nodetest.Send(t, "GET", nodetest.PublicURL(m)+path, "", nil); status != wantStatus {
 						t.Errorf("node %d answers %s with %d, want %d", i, path, status, wantStatus)
 					}

@@ -57,7 +57,7 @@ func TestRemoved_StaysOutOfAReplacedCluster_Long(t *testing.T) {
 		t.Helper()
 		n := c.Start(0)
 		nodetest.WaitFor(t, what+": the removed node to end", func() error {
-			if status, _, _ := nodetest.Send(t, "GET", nodetest.PublicURL(old)+"/api/v1/auth/verify", "", nil); status == http.StatusOK {
+			if status, _, _ := nodetest.Send(t, "GET", nodetest.PublicURL(old)+"/api/v1/health", "", nil); status == http.StatusOK {
 				t.Fatalf("%s: the removed node serves", what)
 			}
 			if n.Err() == nil {

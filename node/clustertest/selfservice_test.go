@@ -43,7 +43,7 @@ func operatorsWarnings(t *testing.T, m *nodetest.Member, path string, body any) 
 
 func checkStatus(t *testing.T, m *nodetest.Member, query, credential string) int {
 	t.Helper()
-	status, _, _ := nodetest.Send(t, "GET", nodetest.PublicURL(m)+"/api/v1/auth/verify"+query, credential, nil)
+	status, _, _ := nodetest.Send(t, "GET", nodetest.PublicURL(m)+"/api/v1/auth/verify?anonymous=deny"+strings.Replace(query, "?", "&", 1), credential, nil)
 	return status
 }
 

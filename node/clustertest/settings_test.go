@@ -57,7 +57,7 @@ func put(t *testing.T, m *nodetest.Member, expected uint64, text string) node.Se
 // shownLimit is the limit of anonymous clients that a member goes by.
 func shownLimit(t *testing.T, m *nodetest.Member) string {
 	t.Helper()
-	resp, err := http.Get("http://" + m.Node.HTTPAddr().String() + "/api/v1/auth/verify")
+	resp, err := http.Get("http://" + m.Node.HTTPAddr().String() + "/api/v1/health")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -407,7 +407,7 @@ func TestSettings_LimitsChangeUnderLoad_Long(t *testing.T) {
 	})
 	defer stopLoad()
 	passed := map[string]*admissions{}
-	for _, path := range []string{"/api/v1/auth/verify", "/.well-known/jwks.json"} {
+	for _, path := range []string{"/api/v1/health", "/.well-known/jwks.json"} {
 		a := &admissions{byEnd: map[int64]int{}}
 		passed[path] = a
 		for w := range workers {
@@ -483,7 +483,7 @@ func TestSettings_LimitsChangeUnderLoad_Long(t *testing.T) {
 			limit := high
 			for _, s := range lows {
 				begin := time.Unix(end-1, 0)
-				if path != "/api/v1/auth/verify" {
+				if path != "/api/v1/health" {
 					begin = begin.Add(-time.Second) // what slides counts the window before
 				}
 				// A request goes to its end by what it began with; none takes so long.

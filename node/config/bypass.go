@@ -1,7 +1,6 @@
 package config
 
 import (
-	"cmp"
 	"fmt"
 	"reflect"
 	"slices"
@@ -29,44 +28,6 @@ func (c *Config) bypassFindings() (found []Finding) {
 			Cure:    c.bypassCure(&b) + hostCure(&b) + " If " + bypassExcuse(b.Way) + ", write bypasses = [" + strconv.Quote(guarded) + "] in " + through + ".",
 			Refused: true,
 			Subject: "bypass " + strconv.Quote(through) + " " + strconv.Quote(guarded) + " " + string(b.Guard),
-		})
-	}
-	return found
-}
-
-// crossingFindings shows a request for each host whose guards a client can evade at a forward-auth proxy. None is an error, because
-// only the proxy's file can close the way, and the settings cannot tell whether it has.
-func (c *Config) crossingFindings() (found []Finding) {
-	set, err := c.Compile()
-	if err != nil {
-		return nil // Validate reports it
-	}
-	set.CompareSites(c.RoutesDefault == "allow")
-	for _, b := range set.Crossings() {
-		mayBeAsked := len(c.TrustedProxies) > 0 || c.GRPC.Listen != ""
-		if b.Guarded.Upstreams != nil && !mayBeAsked {
-			continue // only the gateway serves the route
-		}
-		guarded, site := b.Guarded.Name, cmp.Or(b.Guarded.Host(), "its host")
-		passes := "through " + b.Route.Name
-		if b.Route.Slot() == 0 {
-			passes = `because of routes_default = "allow"`
-		}
-		guard := guardText(&b)
-		if b.Guard == route.GuardPayment { // the request may pay a part
-			guard = "paying what " + b.Policy + " charges at " + guarded
-		}
-		atAnySite := "A file that still has * as its site does not protect " + guarded + "."
-		if b.RefusedAtAnySite() {
-			atAnySite = "A proxy that still has * as its site refuses such requests, even if it serves their host: name its site too."
-		}
-		found = append(found, Finding{
-			Setting: routes.Key(b.Guarded.Index),
-			Cause: "If a forward-auth proxy serves " + guarded + ", a client can choose weaker rules with its Host header: " +
-				b.Method + " " + b.Host + b.Path + " passes " + passes + ", without " + guard + ".",
-			Cure: "In that proxy's file, write " + site + " as the site, in sluice_site or X-Forwarded-Site. Aliases of that host need the same guards. " +
-				"Write $host there only if your application tells hosts apart. " + atAnySite + " See docs/protect/proxies.md#several-hosts.",
-			Subject: "crossing " + strconv.Quote(b.Route.Name) + " " + strconv.Quote(guarded),
 		})
 	}
 	return found
@@ -114,8 +75,7 @@ func (c *Config) bypassCure(b *policy.Bypass) string {
 	return "Add a copy of " + guarded + " with host = " + strconv.Quote(b.Route.Host()) + "."
 }
 
-// hostCure returns a further sentence if the way exists only because one route also serves the other's host. Users with two applications
-// would otherwise write bypasses, and the site of a forward-auth proxy would then no longer protect the guarded route.
+// hostCure returns a further sentence if the way exists only because one route also serves the other's host.
 func hostCure(b *policy.Bypass) string {
 	if b.Route.Host() == b.Guarded.Host() || b.Route.SharesUpstream(b.Guarded) {
 		return ""

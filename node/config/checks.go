@@ -52,7 +52,7 @@ var checks = []check{
 	{"a route may surprise", inForce(func(c *Config) []Finding { return routes.Findings(c.Routes, c.APIHosts) })},
 	{"an empty list of credentials reads the default places", inForce(func(c *Config) []Finding { return routes.CredentialFindings(c.Routes) })},
 	{"a route leads around a guard", inForce((*Config).bypassFindings)},
-	{"a client can choose weaker rules by its host", inForce((*Config).crossingFindings)},
+	{"forward-auth proxies must name their sites", inForce((*Config).siteFindings)},
 	{"a new route takes paths from another", compared((*Config).takeoverFindings)},
 	{"test keys pass other routes", compared((*Config).testKeyFindings)},
 	{"a paid upstream is also served for free", compared((*Config).unpaidRouteFindings)},

@@ -120,9 +120,7 @@ func (c *Config) chosenFindings() (found []Finding) {
 			case kind != route.ChoiceHeader:
 			case !c.Limits.Policies[i].tellsCallersApart():
 				add(": all requests without that header share one counter, so such callers can lock each other out.",
-					`To count them apart, add "address" to by. Under forward auth, `+forwardingCure(name)+".")
-			case routes.UsesForwardAuth(c.Routes):
-				add(": under forward auth, "+forwardingCure(name), "")
+					`To count them apart, add "address" to by.`)
 			}
 			_, lacking := p.RoutesBySegment(d, m.Routes())
 			if len(lacking) > 0 {
@@ -132,10 +130,4 @@ func (c *Config) chosenFindings() (found []Finding) {
 		}
 	}
 	return found
-}
-
-// forwardingCure says how a header gets from a proxy to its check.
-func forwardingCure(name string) string {
-	return "Traefik and Envoy must forward that header: add " + name +
-		" to Traefik's authRequestHeaders, to Envoy's allowed_headers, or to the list decisive in haproxy.lua"
 }

@@ -20,7 +20,7 @@ func TestSettings_LimitsThatARouteChooses(t *testing.T) {
 		{text: policy(`"host", "key"`, "limit = 5\nwindow = \"day\"") + openRoute},
 		{text: policy(`"path:id"`, rate) + at("/{id}")},
 		{text: policy(`"path:id"`, rate) + at("/t/{id}") + openRoute, note: "routes without {id} share one counter (in)"},
-		{text: policy(`"header:X-Tenant"`, rate) + openRoute, note: "Traefik and Envoy must forward that header"},
+		{text: policy(`"header:X-Tenant"`, rate) + openRoute, note: "requests without that header share one counter"},
 		{text: policy(`"header:x_real_ip"`, rate) + openRoute, note: `it is simpler to count by "address"`},
 		{text: policy(`"host"`, rate), problem: "by[0]: counts nothing"},
 		{text: policy(`"path:tenant"`, rate) + at("/{id}"), problem: "by[0]: no route of the policy has the segment {tenant}"},
@@ -76,7 +76,7 @@ func TestNotes_NameThePlainWayForAnIdentityHeader(t *testing.T) {
 	base.IdentityHeaders = IdentityHeadersConfig{Preset: "remote", Owner: "X-Customer"}
 	for name, want := range map[string]string{
 		"x-customer": `count by "owner"`, "Remote-Groups": `count by "organization"`, "Remote-Plan": "counts its own value, so all callers",
-		"Remote-Owner": "must forward that header",
+		"Remote-Owner": "requests without that header share one counter",
 	} {
 		policy := "[[limits.policies]]\nname = 'p'\nby = ['header:" + name + "']\nlimit = 9\nwindow = '1m'\n"
 		live, err := base.WithSettings("s.toml", policy+openRoute)
@@ -118,17 +118,17 @@ func TestPolicies_ByAHeaderThatCallersLack(t *testing.T) {
 	t.Parallel()
 	const gateway = "upstream = 'http://127.0.0.1:1'\n"
 	for _, test := range []struct {
-		by, route       string
-		shared, proxies bool
+		by, route string
+		shared    bool
 	}{
-		{"'header:Cookie'", gateway, true, true},
-		{"'header:Cookie', 'route'", "", true, true},
-		{"'header:Cookie', 'address'", gateway, false, false},
-		{"'key', 'header:Cookie'", "", false, true},
+		{"'header:Cookie'", gateway, true},
+		{"'header:Cookie', 'route'", "", true},
+		{"'header:Cookie', 'address'", gateway, false},
+		{"'key', 'header:Cookie'", "", false},
 	} {
 		live := mustOverlay(t, Default(), openRoute+test.route+"[[limits.policies]]\nname = 'p'\nlimit = 9\nwindow = '1m'\nby = ["+test.by+"]")
 		got := strings.Join(finding.Texts(live.Config.chosenFindings()), "\n")
-		if strings.Contains(got, "without that header share one counter") != test.shared || strings.Contains(got, "must forward") != test.proxies {
+		if strings.Contains(got, "without that header share one counter") != test.shared {
 			t.Errorf("%+v: got %q", test, got)
 		}
 	}

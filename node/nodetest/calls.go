@@ -89,10 +89,10 @@ func PublicURL(m *Member) string { return "http://" + m.Node.HTTPAddr().String()
 // AdminURL returns the URL of a member's admin API, which ends with /v1.
 func AdminURL(m *Member) string { return "http://" + m.Node.AdminAddr().String() + "/v1" }
 
-// Verify asks a member to verify an anonymous request from the client at address, and returns the status.
+// Verify sends a member an anonymous request from the client at address, and returns the status.
 func Verify(t *testing.T, m *Member, address string) int {
 	t.Helper()
-	req, err := http.NewRequest(http.MethodGet, "http://"+m.Node.HTTPAddr().String()+"/api/v1/auth/verify", nil)
+	req, err := http.NewRequest(http.MethodGet, "http://"+m.Node.HTTPAddr().String()+"/api/v1/health", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,7 +108,7 @@ func Verify(t *testing.T, m *Member, address string) int {
 // VerifyRequest returns an anonymous request from the client at this address to a member.
 func VerifyRequest(t *testing.T, m *Member, client string) *http.Request {
 	t.Helper()
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+m.Node.HTTPAddr().String()+"/api/v1/auth/verify", nil)
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+m.Node.HTTPAddr().String()+"/api/v1/health", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -122,7 +122,7 @@ func Spend(t *testing.T, c *Cluster, client string, n int, at ...int) (admitted 
 	t.Helper()
 	for i := range n {
 		for try := range 10 {
-			req, err := http.NewRequest(http.MethodGet, "http://"+c.Members[at[i%len(at)]].Node.HTTPAddr().String()+"/api/v1/auth/verify", nil)
+			req, err := http.NewRequest(http.MethodGet, "http://"+c.Members[at[i%len(at)]].Node.HTTPAddr().String()+"/api/v1/health", nil)
 			if err != nil {
 				t.Fatal(err)
 			}

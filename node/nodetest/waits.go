@@ -22,7 +22,7 @@ func WaitServes(t *testing.T, what string, n *node.Node) {
 		return nil
 	})
 	for range 5 {
-		if status, _, body := Send(t, http.MethodGet, "http://"+n.HTTPAddr().String()+"/api/v1/auth/verify", "", nil); status != http.StatusOK {
+		if status, _, body := Send(t, http.MethodGet, "http://"+n.HTTPAddr().String()+"/api/v1/health", "", nil); status != http.StatusOK {
 			t.Fatalf("%s: the node is ready and answers %d %s", what, status, body)
 		}
 	}

@@ -62,7 +62,7 @@ async function fill() {
   const asOperator = { Authorization: `Bearer ${token}`, 'Content-Type': 'application/json' };
   const refill = { amount: 300, window: 'month' };
   await forEach(prepaid, (i) => call(`${cluster.operators[0]}/v1/balances`, asOperator, { organization_id, owner: idOf(i), policy: 'renders', refill }));
-  await forEach(owners + prepaid, (i) => call(`${cluster.users[0]}/api/v1/auth/verify`, { 'X-API-Key': keyOf(i % owners) }));
+  await forEach(owners + prepaid, (i) => call(`${cluster.users[0]}/api/v1/auth/verify?anonymous=deny`, { 'X-API-Key': keyOf(i % owners) }));
   await cluster.shell('sluice backup --out crowd.backup'); // this makes the node store its counts now, and not in five minutes
 }
 

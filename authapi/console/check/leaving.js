@@ -25,7 +25,7 @@ async function create(path, credential, body) {
 }
 
 const keyOf = (owner) => create('api-keys', backend.key, { name: `Key of ${owner}`, organization_id, owner, scopes: ['events:read'] });
-const statusOf = async (secret) => (await call('GET', 'auth/verify', secret)).status;
+const statusOf = async (secret) => (await call('GET', 'auth/verify?anonymous=deny', secret)).status;
 
 /** Checks the seller's keys, and that the colleague's own access has ended. */
 async function expectKeys(status) {

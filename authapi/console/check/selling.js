@@ -42,7 +42,7 @@ const balanceOf = (owner) => sluice(`balance list default --owner ${owner}`);
 
 /** Sends requests until one gets the status. @param {string} key @param {number} cost @param {number} status */
 const spend = (key, cost, status) => until(`a ${status}`, async () => {
-  const answer = await fetch(`${cluster.users[1]}/api/v1/auth/verify?cost=${cost}`, { headers: { 'X-API-Key': key } });
+  const answer = await fetch(`${cluster.users[1]}/api/v1/auth/verify?anonymous=deny&cost=${cost}`, { headers: { 'X-API-Key': key } });
   await answer.arrayBuffer();
   return answer.status === status;
 });

@@ -51,7 +51,7 @@ export function supportSteps(walk) {
     const answer = await fetch(`${walk().cluster.users[0]}/api/v1/${path}`, { method, headers, body: JSON.stringify(body) });
     return { ...JSON.parse((await answer.text()) || '{}'), status: answer.status };
   }
-  const spend = (cost, status, { key: secret } = key) => until(`a ${status}`, async () => (await call('GET', `auth/verify?cost=${cost}`, secret)).status === status);
+  const spend = (cost, status, { key: secret } = key) => until(`a ${status}`, async () => (await call('GET', `auth/verify?anonymous=deny&cost=${cost}`, secret)).status === status);
 
   return {
     async 'support finds a customer, and sees quota, usage, period and refusal'() {
@@ -98,7 +98,7 @@ export function supportSteps(walk) {
       await support.row('Quotas', '20 of 5,000').waitFor(); // the plan has outgrown the override
       await support.change('Add override', { Limit: '6000' });
       await support.row('Quotas', '20 of 6,000').waitFor();
-      await until('a refusal by the balance', async () => (await call('GET', 'auth/verify', key.key)).code === 'insufficient_balance');
+      await until('a refusal by the balance', async () => (await call('GET', 'auth/verify?anonymous=deny', key.key)).code === 'insufficient_balance');
       await support.change('New balance', { Policy: 'credits' }, 'Create');
       await support.change('Add credits: credits', { Amount: '500', Reference: 'ticket-7' });
       await spend(30, 200);

@@ -37,7 +37,7 @@ func TestCORS_Preflight(t *testing.T) {
 		}
 	}
 	// The forward-auth check responds to OPTIONS like any other method, and what is no preflight is a 405.
-	e.Want(e.Do("OPTIONS", "/api/v1/auth/verify", "", "Origin", apitest.PageOrigin, "Access-Control-Request-Method", "GET"), 200, "")
+	e.Want(e.Do("OPTIONS", "/api/v1/auth/verify", "", "Origin", apitest.PageOrigin, "Access-Control-Request-Method", "GET"), 401, "authentication_required")
 	e.Want(e.Do("OPTIONS", "/api/v1/api-keys", "", "Origin", apitest.PageOrigin), 405, "method_not_allowed")
 	e.Want(e.Do("OPTIONS", "/api/v1/nothing", "", "Origin", apitest.PageOrigin, "Access-Control-Request-Method", "GET"), 404, "not_found")
 }
@@ -188,7 +188,7 @@ func TestCookieSession(t *testing.T) {
 	e.Want(e.Browse(j, "GET", "/api/v1/auth/me", "", "Authorization", "Bearer nonsense"), 401, "invalid_credential")
 
 	// The check and anonymous routes do not look at cookies.
-	if a := e.Browse(j, "GET", "/api/v1/auth/verify", ""); a.Header.Get("X-Auth-Method") != "anonymous" {
+	if a := e.Browse(j, "GET", "/api/v1/auth/verify", ""); a.Status != 401 {
 		t.Errorf("the forward-auth check took a cookie: %v", a.Header)
 	}
 	old := access.Value

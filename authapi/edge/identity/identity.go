@@ -36,8 +36,7 @@ type Headers struct {
 	Owner, Metadata, Environment string
 	// Plan is the plan of the key's owner, or else of the organization. Every preset names it. "": not sent.
 	Plan string
-	// Role is the role of a token's user in the organization. No preset names it, because a proxy that does not know the header would
-	// pass on a client's copy. "": not sent.
+	// Role is the role of a token's user in the organization. No preset names it. "": not sent.
 	Role string
 }
 
@@ -89,6 +88,7 @@ type Names struct {
 	Method, User, Organization, Key, Scopes                           []byte
 	Username, Email, Issuer, Owner, Metadata, Environment, Plan, Role []byte // nil: not sent
 	All                                                               []string
+	Custom                                                            []string // those of All for which IsCustom is true
 }
 
 // NewNames checks h and returns its names. The error lists all mistakes.
@@ -122,8 +122,22 @@ func NewNames(h Headers) (Names, error) {
 		}
 		*field.to = []byte(name)
 		n.All = append(n.All, name)
+		if IsCustom(name) {
+			n.Custom = append(n.Custom, name)
+		}
 	}
 	return n, errors.Join(problems...)
+}
+
+// IsCustom reports whether some shipped file for forward auth leaves a client's copy of an identity header in the request. name is in
+// canonical form.
+func IsCustom(name string) bool {
+	switch name {
+	case "X-Auth-Method", "X-Auth-User", "X-Auth-Organization", "X-Auth-Key", "X-Auth-Scopes", "X-Auth-Issuer", "X-Auth-Owner", "X-Auth-Metadata",
+		"X-Auth-Environment", "X-Auth-Plan", "X-Auth-Role", "X-Auth-Email", "X-Auth-Client":
+		return false
+	}
+	return true
 }
 
 // Has reports whether a request header is one of n, in any spelling.
@@ -171,13 +185,13 @@ func Replaced(key []byte) bool {
 	return false
 }
 
-// SetByProxies reports whether a reserved header is one that a proxy writes for its application. A proxy passes on other headers
-// that begin with X-Forwarded-, such as X-Forwarded-Uri and X-Forwarded-User, as the client sent them.
+// SetByProxies reports whether a reserved header is one that Envoy writes or removes by default. It passes on other headers
+// that begin with X-Forwarded-, such as X-Forwarded-Host and X-Forwarded-Port, as the client sent them.
 func SetByProxies(key []byte) bool {
 	return slices.ContainsFunc(proxyNames, func(name string) bool { return web.EqualFold(key, name) })
 }
 
-var proxyNames = []string{"x-forwarded-for", "x-forwarded-host", "x-forwarded-port", "x-forwarded-proto", "x-forwarded-client-cert", "x-request-id"}
+var proxyNames = []string{"x-forwarded-for", "x-forwarded-proto", "x-forwarded-client-cert", "x-request-id"}
 
 // Respelled reports whether a header's name has other punctuation in place of a dash, as X.Auth.User has.
 func Respelled(name string) bool {

@@ -30,6 +30,10 @@ type Request struct {
 	// Own knows the API's paths, which no route may get in any reading. It is nil in a check, which is about an application's
 	// paths.
 	Own OwnPaths
+	// Sites is nil unless a forward-auth proxy asks. Site is then the site that the proxy serves: a host, a name that begins with "*." or
+	// ends with ".*", or any other text if the proxy does not say.
+	Sites *Sites
+	Site  []byte
 	// Names are the names of the request's parts in error messages.
 	Names *RequestNames
 }
@@ -105,6 +109,12 @@ func (m *Matcher) Match(q *Request) (n Requirement) {
 			n.Bad = AmbiguousPath(q.Names)
 		}
 		return n
+	}
+	if q.Sites != nil {
+		n.Bad = q.Sites.enter(q, host, &p)
+		if n.Bad != nil {
+			return n
+		}
 	}
 	methods, bad := q.methods()
 	if bad != "" {

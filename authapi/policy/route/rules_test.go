@@ -53,7 +53,7 @@ func (s *shop) plain(t *testing.T, target, host string, headers ...string) apite
 }
 
 // request is one to the shop. Headers are lines with their ends.
-type request struct{ method, host, target, headers, key string }
+type request struct{ method, host, target, headers, key, site string }
 
 // ways sends a request through the gateway and describes it to each dialect. It returns status and code.
 func (s *shop) ways(t *testing.T, r request) map[string]string {
@@ -64,6 +64,9 @@ func (s *shop) ways(t *testing.T, r request) map[string]string {
 	credential := ""
 	if r.key != "" {
 		credential = "X-API-Key: " + r.key + "\r\n"
+	}
+	if r.site != "" {
+		r.headers += "X-Forwarded-Site: " + r.site + "\r\n"
 	}
 	send := func(line, host, more string) string {
 		a, err := s.Raw(line + " HTTP/1.1\r\nHost: " + host + "\r\nConnection: close\r\n" + credential + r.headers + more + "\r\n")
@@ -84,7 +87,7 @@ func (s *shop) ways(t *testing.T, r request) map[string]string {
 		"nginx":     send("GET /api/v1/auth/verify/nginx", "check", "X-Original-Method: "+r.method+"\r\nX-Original-Url: https://"+r.host+r.target+"\r\n"),
 		"envoy":     send(r.method+" /api/v1/auth/verify/envoy"+r.target, r.host, ""),
 	}
-	d := &authapi.Description{Method: r.method, Host: r.host, Path: r.target}
+	d := &authapi.Description{Method: r.method, Host: r.host, Path: r.target, Site: r.site}
 	for line := range strings.SplitSeq(strings.TrimSuffix(credential+r.headers, "\r\n"), "\r\n") {
 		if name, value, ok := strings.Cut(line, ": "); ok && authapi.DescribedHeader(strings.ToLower(name)) {
 			d.Headers = append(d.Headers, authapi.HeaderPair{Name: name, Value: value})
@@ -371,12 +374,13 @@ func TestNeed_OtherReadingLacksTheMethod(t *testing.T) {
 
 func TestNeed_Hosts(t *testing.T) {
 	t.Parallel()
-	s := newShop(t, nil, authapi.Route{Host: "shop.example", PathPrefix: "/", Rules: guarded}, authapi.Route{PathPrefix: "/", Rules: anybody})
+	s := newShop(t, nil, authapi.Route{Host: "shop.example", PathPrefix: "/", Rules: guarded}, authapi.Route{PathPrefix: "/", Rules: anybody},
+		authapi.Route{Name: "www", Host: "www.example", PathPrefix: "/", Rules: anybody})
 	for _, host := range []string{"shop.example", "SHOP.example", "shop.example.", "shop.example:8443", "Shop.Example.:80"} {
-		s.want(t, request{method: "GET", host: host, target: "/cart"}, "401 authentication_required")
+		s.want(t, request{method: "GET", host: host, target: "/cart", site: "shop.example"}, "401 authentication_required")
 	}
 	for _, host := range []string{"other.example", "a_b.example:80", "[::1]:80", "127.0.0.1"} {
-		s.want(t, request{method: "GET", host: host, target: "/cart"}, "200")
+		s.want(t, request{method: "GET", host: host, target: "/cart", site: "www.example"}, "200")
 	}
 	key := s.PutKey(nil, "*")
 	open := newShop(t, nil, authapi.Route{PathPrefix: "/", Rules: anybody})
@@ -503,8 +507,8 @@ func TestAPIHosts(t *testing.T) {
 		}
 	}
 	before := s.reached.Load()
-	for _, path := range []string{"/livez", "/readyz", "/api/v1/auth/verify"} {
-		s.API.Want(s.Do("GET", path, "", "Host", "shop.example"), 200, "")
+	for _, path := range []string{"/livez", "/readyz", apitest.CredentialCheck} {
+		s.API.Want(s.Do("GET", path, "", "Host", "shop.example", "X-API-Key", s.PutKey(nil)), 200, "")
 	}
 	if s.reached.Load() != before {
 		t.Error("a check was the upstream's")

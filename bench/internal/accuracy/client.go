@@ -86,7 +86,7 @@ func (c *call) release() {
 // ask sends the check to a node and waits for the answer. problem says what went wrong where nothing was decided, without
 // anything secret.
 func (c *call) ask(t *target) (s Sample, said told, problem string) {
-	c.req.SetRequestURI(t.base + apiclient.VerifyPath)
+	c.req.SetRequestURI(t.base + apiclient.CredentialCheck)
 	c.resp.Reset()
 	sent := time.Now()
 	err := t.client.DoTimeout(c.req, c.resp, t.await)

@@ -34,8 +34,11 @@ func Pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// VerifyPath is the route that the measurements call: it decides on a request and does nothing else.
+// VerifyPath is the path of the forward-auth check, which decides on a request and does nothing else.
 const VerifyPath = "/api/v1/auth/verify"
+
+// CredentialCheck is the target of a check that asks only about a credential. It works whatever routes a cluster has.
+const CredentialCheck = VerifyPath + "?anonymous=deny"
 
 // Client calls the JSON API of one node or load balancer. It is safe for concurrent use.
 type Client struct {

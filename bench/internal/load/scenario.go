@@ -78,7 +78,7 @@ func Scenarios() []Scenario {
 	return []Scenario{
 		{Name: "verify-jwt", Describe: "the forward-auth check with access tokens", needs: needs{tokens: true}, make: verifyJWT, unit: "checks"},
 		{Name: "verify-key", Describe: "the forward-auth check with API keys", needs: needs{keys: true, manyKeys: true}, make: verifyKey, unit: "checks"},
-		{Name: "verify-anonymous", Describe: "the forward-auth check without a credential", needs: needs{addresses: true}, make: verifyAnonymous, unit: "checks"},
+		{Name: "verify-anonymous", Describe: "the forward-auth check without a credential: a 401 that spends the limit", needs: needs{addresses: true}, make: verifyAnonymous, unit: "checks"},
 		{Name: "limits-check", Describe: "the check API, one check a request", needs: needs{keys: true}, make: limitsCheck, unit: "checks"},
 		{Name: "login", Describe: "sign-in with a password", needs: needs{accounts: true, addresses: true}, make: login, unit: "sign-ins"},
 		{Name: "register", Describe: "new accounts", needs: needs{addresses: true}, make: register, unit: "registrations"},
@@ -172,18 +172,26 @@ func appendAddress(b []byte, a uint32) []byte {
 }
 
 func verifyJWT(l *Load, m *material, random *rand.Rand) operation {
-	w := l.writer("GET", apiclient.VerifyPath, m.tokens, "Authorization: Bearer ", random)
+	w := l.writer("GET", apiclient.CredentialCheck, m.tokens, "Authorization: Bearer ", random)
 	return operation{render: w.bodyless}
 }
 
 func verifyKey(l *Load, m *material, random *rand.Rand) operation {
-	w := l.writer("GET", apiclient.VerifyPath, m.keys, "X-API-Key: ", random)
+	w := l.writer("GET", apiclient.CredentialCheck, m.keys, "X-API-Key: ", random)
 	return operation{render: w.bodyless}
 }
 
 func verifyAnonymous(l *Load, _ *material, random *rand.Rand) operation {
-	w := l.writer("GET", apiclient.VerifyPath, nil, "", random)
-	return operation{render: w.bodyless}
+	w := l.writer("GET", apiclient.CredentialCheck, nil, "", random)
+	return operation{render: w.bodyless, judge: judgeAnonymous}
+}
+
+// judgeAnonymous is byStatus for a check without a credential. That spends the address's limit, and gets a 401 whatever is left of it.
+func judgeAnonymous(a wire.Answer) outcome {
+	if a.Status == 401 && a.Limit > 0 {
+		return outcome{status: a.Status, refused: a.UsedUp}
+	}
+	return byStatus(a)
 }
 
 func gateway(l *Load, m *material, random *rand.Rand) operation {

@@ -72,6 +72,7 @@ const (
 type Answer struct {
 	Status        int
 	Limit, Window int64 // of X-RateLimit-*; 0 if there are none
+	UsedUp        bool  // X-RateLimit-Remaining is 0
 	Body          []byte
 	Size          int // of the body, even if it was dropped
 }
@@ -227,6 +228,8 @@ func (c *Conn) read() (a Answer, keep bool, err error) {
 				a.Limit = decimal(v)
 			} else if v, ok := value(line, "x-ratelimit-window"); ok {
 				a.Window = decimal(v)
+			} else if v, ok := value(line, "x-ratelimit-remaining"); ok {
+				a.UsedUp = string(v) == "0"
 			} else if _, ok := value(line, "x-balance-remaining"); ok {
 				c.Prepaid = true
 			}

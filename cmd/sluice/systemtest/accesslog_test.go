@@ -184,7 +184,7 @@ func TestAccessLog_Fail2banFindsTheRefused_Long(t *testing.T) {
 	harness.Must(t, url, harness.Request{Path: "/api/v1/triggers", Key: key, Address: "2001:db8::2"}, http.StatusForbidden)
 	harness.Must(t, url, harness.Request{Path: verify, Key: key, Address: "192.0.2.3", Header: described("/nowhere" + forged)}, http.StatusForbidden)
 	for range 11 { // one more than the anonymous limit
-		harness.Send(url, harness.Request{Path: verify, Address: "192.0.2.4"})
+		harness.Send(url, harness.Request{Path: "/api/v1/events", Address: "192.0.2.4"})
 	}
 	harness.Must(t, url, harness.Request{Path: "/api/v1/keys/verifyX", Key: "wrong", Address: "192.0.2.8"}, http.StatusUnauthorized)
 	harness.Must(t, url, harness.Request{Path: "/api/v1/events", Key: key, Address: "192.0.2.5"}, http.StatusOK)

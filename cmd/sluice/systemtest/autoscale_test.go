@@ -234,7 +234,7 @@ func TestAutoscale_LeaveOnStop_Long(t *testing.T) {
 	t.Parallel()
 	g := startGroup(t, "SLUICE_LEAVE_ON_STOP=true")
 	exact := map[string]harness.Request{
-		"rate":  {Path: "/api/v1/auth/verify", Address: harness.NewAddress()},
+		"rate":  {Path: "/api/v1/health", Address: harness.NewAddress()},
 		"quota": {Path: "/hour", Key: g.NewKey(1, "exact", harness.SoldQuota{Limit: 10, Window: "month"}.RateLimit()).Secret},
 	}
 	spend := func(tries, want int) {

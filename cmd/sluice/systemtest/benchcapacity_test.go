@@ -39,7 +39,7 @@ func TestBenchCapacity_AgreesWithWrk_Long(t *testing.T) {
 	wrk := harness.NeedProgram(t, "wrk")
 	c := harness.StartCluster(t, harness.Options{Nodes: 1, Variables: []string{"SLUICE_LIMITS__ANONYMOUS__LIMIT=1000000000"}})
 	rate := func() float64 {
-		out, err := exec.CommandContext(t.Context(), wrk, "-t1", "-c32", "-d2s", c.URLs[0]+"/api/v1/auth/verify").Output()
+		out, err := exec.CommandContext(t.Context(), wrk, "-t1", "-c32", "-d2s", c.URLs[0]+"/api/v1/health").Output()
 		found := regexp.MustCompile(`Requests/sec: +([0-9.]+)`).FindSubmatch(out)
 		if err != nil || found == nil || bytes.Contains(out, []byte("Non-2xx")) {
 			t.Fatalf("wrk: %v\n%s", err, out)

@@ -228,8 +228,8 @@ func (g *growing) load(ctx context.Context) (wait func()) {
 		})
 	}
 	for _, r := range []harness.Request{
-		{Path: "/api/v1/auth/verify", Key: g.key.Secret, Address: g.account.Address},
-		{Path: "/api/v1/auth/verify", Token: g.account.Token, Address: g.account.Address},
+		{Path: "/api/v1/auth/verify?anonymous=deny", Key: g.key.Secret, Address: g.account.Address},
+		{Path: "/api/v1/auth/verify?anonymous=deny", Token: g.account.Token, Address: g.account.Address},
 	} {
 		every(5*time.Millisecond, func(i int) {
 			url := g.pick(i)
@@ -327,7 +327,7 @@ func TestGrow_Long(t *testing.T) {
 	g.add(true)
 	g.account = harness.Register(t, g.URLs[0])
 	g.key = g.account.NewKey(t, g.URLs[0], 0, "triggers:read")
-	g.limited = harness.Request{Path: "/api/v1/auth/verify", Address: harness.NewAddress()}
+	g.limited = harness.Request{Path: "/api/v1/health", Address: harness.NewAddress()}
 	ctx, stop := context.WithCancel(t.Context())
 	wait := g.load(ctx)
 	defer func() { stop(); wait() }()

@@ -25,7 +25,7 @@ func TestKeyCeiling_Long(t *testing.T) {
 		t.Helper()
 		for _, url := range c.URLs {
 			harness.Eventually(t, 5*time.Second, "the limit is "+limit, func() error {
-				res, err := harness.Send(url, harness.Request{Path: "/api/v1/auth/verify", Key: made.Field(t, "key")})
+				res, err := harness.Send(url, harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Key: made.Field(t, "key")})
 				if err == nil && res.Header.Get("X-RateLimit-Limit") != limit {
 					err = fmt.Errorf("got %v", res.Header)
 				}

@@ -18,7 +18,7 @@ func TestReplace_ThreeNodes_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	c := harness.StartCluster(t, harness.Options{Variables: []string{"SLUICE_LIMITS__ANONYMOUS__WINDOW=" + harness.LongWindow()}})
-	r := harness.Request{Path: "/api/v1/auth/verify", Address: harness.NewAddress()}
+	r := harness.Request{Path: "/api/v1/health", Address: harness.NewAddress()}
 	for i := range 4 {
 		if !harness.Passes(t, c.URLs[i%3], r) {
 			t.Fatalf("request %d of the first four is refused", i+1)

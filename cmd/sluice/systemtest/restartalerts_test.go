@@ -106,7 +106,7 @@ func sendLightLoad(s *harness.Seller, key harness.APIKey, down *atomic.Int64) (e
 		return harness.Request{Method: "POST", Path: "/api/v1/limits/check", Key: key.Secret,
 			Body: harness.Object{"key": harness.Unique("light"), "limit": limit, "window_seconds": seconds, "algorithm": algorithm}}
 	}
-	every(time.Second/3, harness.Request{Path: "/api/v1/auth/verify", Key: key.Secret})
+	every(time.Second/3, harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Key: key.Secret})
 	every(time.Second/3, check("sliding_window", 5, 1))
 	every(time.Second/2, check("token_bucket", 4, 1))
 	every(time.Second, check("sliding_window", 100, 60))

@@ -123,7 +123,7 @@ func TestRestart_RollingRefusesNobody_Long(t *testing.T) {
 // killInTurn spends 20 of an anonymous limit of 100, then kills each node and starts it again. At least 60 of the other 80 must pass.
 func killInTurn(c harness.Control) {
 	t := c.T
-	r := harness.Request{Path: "/api/v1/auth/verify", Address: harness.NewAddress()}
+	r := harness.Request{Path: "/api/v1/health", Address: harness.NewAddress()}
 	for i := range 20 {
 		if !harness.Passes(t, c.URLs[i%3], r) {
 			t.Fatalf("request %d of the first twenty is refused", i+1)

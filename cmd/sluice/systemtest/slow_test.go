@@ -28,7 +28,7 @@ func TestSlowClients_Long(t *testing.T) {
 	}})
 	ask := func() time.Duration {
 		at := time.Now()
-		res, err := harness.Send(c.URLs[0], harness.Request{Path: "/api/v1/auth/verify"})
+		res, err := harness.Send(c.URLs[0], harness.Request{Path: "/api/v1/health"})
 		if err != nil || res.Status != http.StatusOK {
 			t.Fatalf("a good client got %v, %v", res, err)
 		}

@@ -41,9 +41,9 @@ http:
 
     sluice:
       entryPoints: ["sluice"]
-      # Without trustedIPs in traefik.yml, a check loses this header and would pass as anonymous. It gets a 404 instead.
+      # Without trustedIPs in traefik.yml, a check loses this header. It then gets a 404.
       rule: "PathPrefix(`/api/v1/auth/verify`) && HeaderRegexp(`X-Forwarded-Uri`, `.`)"
-      middlewares: ["another-node"]
+      middlewares: ["not-for-the-check", "another-node"]
       service: sluice
 
   middlewares:
@@ -52,27 +52,17 @@ http:
       headers:
         customRequestHeaders:
           X-Forwarded-Site: "*" # vital
+          # A trusted balancer may pass on a client's copies of these, and Traefik would give them to the check.
+          X-Forwarded-Method: "" # vital
+          X-Forwarded-Uri: "" # vital
+          X-Forwarded-Host: "" # vital; remove it only if your balancer changes Host, and sets this header itself
     sluice:
       forwardAuth:
         # With the query, a node refuses a check that has lost its path at a load balancer.
         address: "http://127.0.0.1:8001/api/v1/auth/verify?described=1"
         # false: Traefik says what the request is, and nothing that came along does. true only behind a load balancer as in traefik.yml.
         trustForwardHeader: false
-        # What a check is decided by. Nothing else of the client's goes along. The last three override the method in some applications.
-        authRequestHeaders:
-          - X-Forwarded-Site # vital
-          - Authorization
-          - X-Api-Key
-          - Sec-WebSocket-Protocol
-          - Origin
-          # For routes with cookies = true. The check then gets all cookies: raise http.max_header_bytes if pages have many.
-          # - Cookie
-          - X-Csrf-Token
-          - Sec-WebSocket-Key
-          - Access-Control-Request-Method
-          - X-Http-Method-Override # vital
-          - X-Http-Method # vital
-          - X-Method-Override # vital
+        # Do not set authRequestHeaders. A node needs all headers to find a method that is overridden, or a forged identity.
         # Traefik removes the client's headers that match, and then copies those of the check's answer: X-Auth-Method, X-Auth-User,
         # X-Auth-Environment, X-Real-Ip and the others. Applications may take X_Auth_User or X.Auth.User for X-Auth-User, so the last
         # part removes every name that has more than letters, digits and hyphens.
@@ -81,6 +71,14 @@ http:
         # At routes whose credentials leave this header alone, it gets the client's value back.
         authResponseHeaders: ["Authorization"] # vital: or a client can pass an unverified token
         maxResponseBodySize: 65536
+    not-for-the-check:
+      headers:
+        customRequestHeaders:
+          Cookie: "" # For routes with cookies = true, remove this line. Raise http.max_header_bytes if pages have many.
+          Expect: ""
+          Forwarded: ""
+          X-Forwarded-Retry: ""
+          X-Request-Id: ""
     # The application needs no credential. Behind forwardAuth, which does.
     no-credentials:
       headers:

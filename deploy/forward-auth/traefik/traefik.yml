@@ -14,8 +14,7 @@ entryPoints:
     transport:
       respondingTimeouts:
         readTimeout: 60s # for a whole request, so raise it for long uploads. A client that sends nothing can stay that long too
-    # Behind another load balancer: its addresses, and trustForwardHeader in dynamic.yml. It has to drop X-Forwarded-Uri, X-Forwarded-Host and
-    # X-Forwarded-Method of clients, as the other configurations here do; with proxyProtocol in this place nothing of the kind is needed.
+    # Behind another load balancer: its addresses, and trustForwardHeader in dynamic.yml.
     # forwardedHeaders:
     #   trustedIPs: ["10.0.0.5"]
 

@@ -55,11 +55,6 @@ func Findings(list []Entry, apiHosts []string) (found []finding.Finding) {
 	return slices.Concat(found, preflightFindings(list), headFindings(list), hiddenCallFindings(list, apiHosts))
 }
 
-// UsesForwardAuth reports whether a route can serve only a proxy's checks. The gateway uses a route without an upstream for the metadata.
-func UsesForwardAuth(list []Entry) bool {
-	return slices.ContainsFunc(list, func(r Entry) bool { return !r.gateway() && !below(r.Path, route.MetadataPath) })
-}
-
 // keyCallPaths are Sluice's on every host that serves the API. They are newer than [route.OwnPrefixes], so nothing below them is.
 var keyCallPaths = []string{"/api/v1/keys/verify", "/api/v1/keys/verify-many", "/api/v1/keys/leaks"}
 

@@ -105,7 +105,7 @@ func (p *oidcProvider) accessToken(resource string) string {
 // check returns an error unless every node answers with status. A 200 must name the user want, and a 401 must contain want.
 func (p *oidcProvider) check(token string, status int, want string) error {
 	for _, base := range p.c.URLs {
-		res, err := harness.Send(base, harness.Request{Path: "/api/v1/auth/verify", Token: token, Address: harness.NewAddress()})
+		res, err := harness.Send(base, harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Token: token, Address: harness.NewAddress()})
 		switch {
 		case err != nil:
 			return err
@@ -202,7 +202,7 @@ func TestOIDCProvider_Long(t *testing.T) {
 	for _, base := range p.c.URLs {
 		harness.Eventually(t, harness.ReadyWithin, "made-up tokens are not sent to the issuer", func() error {
 			for range 10 {
-				res, err := harness.Send(base, harness.Request{Path: "/api/v1/auth/verify", Token: harness.Unique("made-up-"), Address: stranger})
+				res, err := harness.Send(base, harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Token: harness.Unique("made-up-"), Address: stranger})
 				if err != nil || strings.Contains(string(res.Body), "issuer.invalid_tokens") {
 					return err
 				}

@@ -271,7 +271,7 @@ func (r *restoreRun) settle(t *testing.T) (leader int) {
 
 // accepts reports whether a node takes a key for valid, whatever is left of the key's limit. known is false if it cannot tell.
 func accepts(ctx context.Context, node int, key string) (valid, known bool) {
-	res, err := sendWithin(ctx, node, request{path: "/api/v1/auth/verify", key: key, address: newAddress()})
+	res, err := sendWithin(ctx, node, request{path: "/api/v1/auth/verify?anonymous=deny", key: key, address: newAddress()})
 	// An invalid key gets a 429 too if its address's limit refuses, as it does after a power cut. So only the key's own limit counts.
 	var refusal struct {
 		Policies []string `json:"violated-policies"`

@@ -1,6 +1,7 @@
 package proxies
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -29,8 +30,7 @@ const (
 		{ name = "api", host = "api.example.com", path = "/", rules = [{ methods = ["*"], scopes = ["triggers:write"] }] },
 		{ name = "paid", host = "api.example.com", path = "/paid", rules = [{ methods = ["*"] }] },
 		{ name = "free", host = "free.example.com", path = "/", rules = [{ methods = ["*"] }] },
-		{ name = "www", host = "www.example.com", path = "/", rules = [{ methods = ["*"], anonymous = true }] },
-		{ name = "open", path = "/open", rules = [{ methods = ["*"], anonymous = true }] }]`
+		{ name = "www", host = "www.example.com", path = "/", rules = [{ methods = ["*"], anonymous = true }] }]`
 	hostPolicies = `SLUICE_LIMITS__POLICIES=[{ name = "credits", algorithm = "balance", by = ["key"], routes = ["paid"] }]`
 )
 
@@ -44,17 +44,12 @@ type twoHosts struct {
 
 const wwwPage = "the public site"
 
-func startTwoHosts(t *testing.T, binary string, variables ...string) twoHosts {
+func startTwoHosts(t *testing.T, variables ...string) twoHosts {
 	t.Helper()
 	own := []string{hostRoutes, hostPolicies, "SLUICE_CORS__FORWARD_PREFLIGHTS=false"}
-	c := harness.StartCluster(t, harness.Options{Nodes: 1, Binary: binary, Variables: slices.Concat(protectedRoutes, own, variables)})
+	c := harness.StartCluster(t, harness.Options{Nodes: 1, Variables: slices.Concat(protectedRoutes, own, variables)})
 	www := harness.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, wwwPage) }))
 	return twoHosts{harness.Protect(t, c), www.Listener.Addr().String()}
-}
-
-func filesOf0140(t *testing.T) harness.ShippedFiles {
-	t.Helper()
-	return harness.ShippedFiles(harness.FilesOf(t, "52e26b9c", "deploy/forward-auth", "docs/protect/nginx.md"))
 }
 
 // replaceOnce fails the test unless the text has old.
@@ -74,6 +69,11 @@ func named(t *testing.T, proxy *siteProxy, text string) string {
 		haproxySite: {"str(*)", "str(" + apiHost + ")"}, caddySite: {"vars sluice_site *", "vars sluice_site " + apiHost}, traefikSite: {`"*"`, apiHost},
 	}[proxy]
 	return replaceOnce(t, text, change[0], change[1])
+}
+
+// namedSite is the shipped site with the name apiHost.
+func namedSite(t *testing.T, proxy *siteProxy) site {
+	return site{proxy: proxy, files: harness.TodaysFiles, edit: func(text string) string { return named(t, proxy, text) }}
 }
 
 // withWWW adds the site of wwwHost after that of apiHost, which still gets every other host.
@@ -130,20 +130,20 @@ type hostsFront struct {
 	roots *x509.CertPool // nil for plain HTTP
 }
 
-// hostsRequest is a DELETE.
+// hostsRequest is a DELETE, unless it names a method.
 type hostsRequest struct {
-	host, tlsName, path, key string
-	header                   map[string]string
+	method, host, tlsName, path, key string
+	header                           map[string]string
 }
 
 // send returns the response, and whether the guarded application has got the request.
 func (f hostsFront) send(t *testing.T, r hostsRequest) (res harness.Response, reached bool, err error) {
 	t.Helper()
-	req, err := http.NewRequest(http.MethodDelete, f.url+r.path, nil)
+	req, err := http.NewRequest(cmp.Or(r.method, http.MethodDelete), f.url+r.path, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	id := harness.Unique("request-")
+	id := cmp.Or(r.header["X-Test-Id"], harness.Unique("request-"))
 	req.Host = r.host
 	for name, value := range mapWith(mapWith(r.header, "X-Test-Id", id), "X-API-Key", r.key) {
 		req.Header.Set(name, value)
@@ -172,6 +172,18 @@ func (f hostsFront) wantHonestAPI(t *testing.T) {
 			return nil
 		})
 	}
+}
+
+// waitForNode waits until the proxy has a node that decides.
+func (f hostsFront) waitForNode(t *testing.T) {
+	t.Helper()
+	harness.Eventually(t, harness.ReadyWithin, "a node decides", func() error {
+		res, _, err := f.send(t, hostsRequest{host: apiHost, path: "/orders", key: "wrong"})
+		if err != nil || res.Status != http.StatusUnauthorized {
+			return fmt.Errorf("got %v, %v", res, err)
+		}
+		return nil
+	})
 }
 
 // wantWWW sends a visitor's request to wwwHost, and wants this status and text.
@@ -228,7 +240,7 @@ func TestForwardAuth_Hosts_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	for _, byDefault := range []string{"deny", "allow"} {
-		h := startTwoHosts(t, "", "SLUICE_ROUTES_DEFAULT="+byDefault)
+		h := startTwoHosts(t, "SLUICE_ROUTES_DEFAULT="+byDefault)
 		for _, proxy := range allSiteProxies {
 			t.Run(byDefault+" "+proxy.name, func(t *testing.T) {
 				t.Parallel()
@@ -237,8 +249,11 @@ func TestForwardAuth_Hosts_Long(t *testing.T) {
 				both.edit = func(text string) string { return h.withWWW(t, proxy, named(t, proxy, text)) }
 				for _, balanced := range []bool{false, true} {
 					f := h.start(t, shipped, balanced)
-					f.wantNoIntruder(t)
+					f.waitForNode(t)
 					f.wantWWW(t, http.StatusForbidden, "sluice_site")
+					if passed := f.intruders(t); passed != nil {
+						t.Errorf("without a site, %d requests have reached the guarded application, such as %+v", len(passed), passed[0])
+					}
 					f = h.start(t, both, balanced)
 					f.wantNoIntruder(t)
 					f.wantWWW(t, http.StatusOK, wwwPage)
@@ -284,11 +299,13 @@ func (h twoHosts) startHTTPS(t *testing.T, proxy *siteProxy) hostsFront {
 func TestForwardAuth_ServerNames_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	h := startTwoHosts(t, "")
+	h := startTwoHosts(t)
 	line := regexp.MustCompile(`set \$sluice_site .*\n`)
-	for names, wwwPasses := range map[string]bool{
-		apiHost: false, apiHost + " " + wwwHost: false, "": false, "_": false, `~^api\..*`: false, "api.example.*": false, ".api.example.com": false,
-		wwwHost + " " + apiHost: true, "www.example.*": true, "*.example.com": true, ".example.com": true,
+	// The value is the host that passes with the line. Without it, the routes of all hosts would have to be equal.
+	for names, passing := range map[string]string{
+		apiHost: apiHost, apiHost + " " + wwwHost: apiHost, "api.example.*": apiHost, ".api.example.com": apiHost,
+		wwwHost + " " + apiHost: wwwHost, "www.example.*": wwwHost,
+		"": "", "_": "", `~^api\..*`: "", "localhost " + apiHost: "", "*.example.com": "", ".example.com": "",
 	} {
 		for _, withLine := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%q with the line: %t", names, withLine), func(t *testing.T) {
@@ -300,12 +317,14 @@ func TestForwardAuth_ServerNames_Long(t *testing.T) {
 					s.edit = func(text string) string { return line.ReplaceAllString(text, "") }
 				}
 				f := h.start(t, s, false)
-				f.wantHonestAPI(t)
+				f.waitForNode(t)
 				// A client's own header must neither protect nor open the site.
 				for _, claimed := range []string{"", apiHost, wwwHost} {
-					res, reached, err := f.send(t, hostsRequest{host: wwwHost, path: "/orders", header: map[string]string{"X-Forwarded-Site": claimed}})
-					if want := wwwPasses || !withLine; err != nil || reached != want {
-						t.Errorf("a visitor who claims %q: got %v and %v, want it to pass: %t", claimed, res, err, want)
+					for _, host := range []string{apiHost, wwwHost} {
+						res, reached, err := f.send(t, hostsRequest{host: host, path: "/orders", key: f.Writer.Secret, header: map[string]string{"X-Forwarded-Site": claimed}})
+						if want := withLine && host == passing; err != nil || reached != want {
+							t.Errorf("a customer of %s who claims %q: got %v and %v, want it to pass: %t", host, claimed, res, err, want)
+						}
 					}
 				}
 			})
@@ -317,63 +336,18 @@ func TestForwardAuth_ServerNames_Long(t *testing.T) {
 func TestForwardAuth_SiteInRetries_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	h := startTwoHosts(t, "")
+	h := startTwoHosts(t)
 	for _, proxy := range []*siteProxy{nginxSite, nginxWhole, caddySite} {
 		t.Run(proxy.name, func(t *testing.T) {
 			nodes, _ := standIns(t, h.Cluster.URLs[0], true)
 			failing := *h.Protected
 			failing.Cluster = &harness.Cluster{URLs: nodes}
-			f := hostsFront{twoHosts: h, url: site{proxy: proxy, files: harness.TodaysFiles}.listen(t, &failing)}
+			f := hostsFront{twoHosts: h, url: namedSite(t, proxy).listen(t, &failing)}
 			f.wantHonestAPI(t)
 			for range 3 { // each node gets a first attempt
 				f.wantWWW(t, http.StatusForbidden, "site_mismatch")
 			}
 		})
-	}
-}
-
-// TestSites_Beside0140_Long mixes the files and the nodes of 0.14.0 with today's. One site serves both hosts, as it could then.
-func TestSites_Beside0140_Long(t *testing.T) {
-	longtest.Skip(t)
-	before, old := harness.BinaryOf(t, "52e26b9c"), filesOf0140(t)
-	t.Parallel()
-	oldNode, newNode := startTwoHosts(t, before), startTwoHosts(t, "")
-	wantAsBefore := func(t *testing.T, h twoHosts, s site) {
-		t.Helper()
-		if s.proxy == nginxSite {
-			s.place, s.lines.text = aboveSluice, "server_name "+apiHost+" "+wwwHost+";"
-		}
-		f := h.start(t, s, false)
-		f.wantHonestAPI(t)
-		f.wantWWW(t, http.StatusOK, "the application")
-	}
-	for _, proxy := range allSiteProxies {
-		t.Run(proxy.name, func(t *testing.T) {
-			wantAsBefore(t, newNode, site{proxy: proxy, files: old})
-			wantAsBefore(t, newNode, site{proxy: proxy, files: harness.TodaysFiles, writtenFor: old})
-			wantAsBefore(t, oldNode, site{proxy: proxy, files: harness.TodaysFiles})
-		})
-	}
-	warnings := newNode.Cluster.Operate(t, 1, "cluster", "status")
-	if want := "checks from 127.0.0.1 (for " + apiHost + ") named no site"; !strings.Contains(warnings, want) {
-		t.Errorf("the status warns %q, want %q", warnings, want)
-	}
-}
-
-// TestForwardAuth_RecipesEndTheWarning_Long sends honest requests through each file with its site named, and through the lines for ingress-nginx.
-func TestForwardAuth_RecipesEndTheWarning_Long(t *testing.T) {
-	longtest.Skip(t)
-	t.Parallel()
-	h := startTwoHosts(t, "")
-	for _, proxy := range allSiteProxies {
-		s := site{proxy: proxy, files: harness.TodaysFiles, edit: func(text string) string { return named(t, proxy, text) }}
-		h.start(t, s, false).wantHonestAPI(t)
-	}
-	snippet := regexp.MustCompile(`auth-snippet: (.*)`).FindStringSubmatch(harness.RepositoryFile(t, "docs/protect/nginx.md"))
-	f := hostsFront{twoHosts: h, url: startOriginalURLSite(t, h.Protected, "proxy_set_header X-Original-URL $scheme://$http_host$request_uri;"+snippet[1], "")}
-	f.wantNoIntruder(t)
-	if got := h.Cluster.Operate(t, 1, "cluster", "status"); strings.Contains(got, "forward-auth checks") {
-		t.Errorf("the status warns %q", got)
 	}
 }
 
@@ -383,15 +357,17 @@ func TestForwardAuth_ProbeOfHosts_Long(t *testing.T) {
 	t.Parallel()
 	// The probe calls the proxy by its address.
 	byAddress := strings.NewReplacer(apiHost, "127.0.0.1")
-	h := startTwoHosts(t, "", strings.Replace(byAddress.Replace(hostRoutes), "triggers:write", "triggers:read", 1))
-	out := h.WantProbe(t, "open_to_other_host", site{proxy: nginxSite, files: filesOf0140(t)}.start(t, h.Protected)+"/orders")
+	h := startTwoHosts(t, strings.Replace(byAddress.Replace(hostRoutes), "triggers:write", "triggers:read", 1))
+	// This site claims that its application tells hosts apart.
+	anyHost := site{proxy: nginxSite, files: harness.TodaysFiles, edit: func(text string) string { return replaceOnce(t, text, "$server_name", "$host") }}
+	out := h.WantProbe(t, "open_to_other_host", anyHost.listen(t, h.Protected)+"/orders")
 	if want := "/orders with Host: " + wwwHost; !strings.Contains(out, want) || strings.Contains(out, "with Host: "+freeHost) {
 		t.Errorf("the finding lacks %q, or names a host that needs a key:\n%s", want, out)
 	}
 	both := site{proxy: nginxSite, files: harness.TodaysFiles, edit: func(text string) string {
 		return byAddress.Replace(h.withWWW(t, nginxSite, named(t, nginxSite, text)))
 	}}
-	if out := h.WantProbe(t, "", both.start(t, h.Protected)+"/orders"); !strings.Contains(out, "cannot tell whether your application has responded") {
+	if out := h.WantProbe(t, "", both.listen(t, h.Protected)+"/orders"); !strings.Contains(out, "cannot tell whether your application has responded") {
 		t.Errorf("no note names the public site:\n%s", out)
 	}
 }

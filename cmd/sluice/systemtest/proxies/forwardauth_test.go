@@ -28,11 +28,11 @@ var protectedRoutes = []string{
 	  { name = "corpus", path = "/api/v1/auth", rules = [{ methods = ["*"], anonymous = true }] },
 	  { name = "app", path = "/app", cookies = true, rules = [{ methods = ["GET"], scopes = ["triggers:read"] }, { methods = ["*"], scopes = ["triggers:write"] }] },
 	  { name = "keyed", path = "/keyed", credentials = ["x-api-key"], rules = [{ methods = ["*"] }] },
-	  { name = "private", host = "private.example", path = "/", rules = [{ methods = ["*"], scopes = ["events:read"] }] },
+	  { name = "private", host = "private.example", path = "/private", rules = [{ methods = ["*"], anonymous = true }] },
 	]`,
 	`SLUICE_LIMITS__POLICIES=[{ name = "tight", by = ["address"], routes = ["tight"], limit = 3, window = "24h", algorithm = "token_bucket", burst = 3 }]`,
 	"SLUICE_LIMITS__ANONYMOUS__LIMIT=10000000", "SLUICE_LIMITS__API_KEY__LIMIT=10000000", "SLUICE_LIMITS__USER__LIMIT=10000000",
-	"SLUICE_TRUSTED_PROXIES=127.0.0.1", "SLUICE_AUTH__COOKIE_SESSIONS=true",
+	"SLUICE_TRUSTED_PROXIES=127.0.0.1", "SLUICE_AUTH__COOKIE_SESSIONS=true", "SLUICE_CORS__FORWARD_PREFLIGHTS=true",
 }
 
 func startProtected(t *testing.T) *harness.Protected {
@@ -259,7 +259,7 @@ func checkSpoofing(t *testing.T, f *harness.Front) {
 		f.Want(t, harness.Request{Method: "GET", Path: "/app", Header: claims}, 401)
 		f.Want(t, harness.Request{Method: "GET", Path: "/app", Key: f.Reader.Secret, Header: claims}, 200)
 		f.Want(t, harness.Request{Method: "POST", Path: "/app", Key: f.Reader.Secret, Header: claims}, 403)
-		f.Want(t, harness.Request{Method: "GET", Path: "/open", Key: f.Reader.Secret, Header: mapWith(claims, "Host", "private.example")}, 403)
+		f.Want(t, harness.Request{Method: "GET", Path: "/private", Header: mapWith(claims, "X-Forwarded-Host", "private.example")}, 403)
 	}
 	// What a Connection header names is of one hop only, and must not be what the proxy itself sets. It may refuse that.
 	for _, names := range []string{"X-Forwarded-Uri, X-Forwarded-Method", "keep-alive,x-auth-method, X-Auth-User", "X-Auth-Scopes", "X-Api-Key"} {
@@ -277,11 +277,11 @@ func checkSpoofing(t *testing.T, f *harness.Front) {
 	// A target that names a host itself.
 	address := strings.TrimPrefix(f.URL, "http://")
 	for _, raw := range []string{
-		"GET http://private.example/open HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n",
-		"GET http://x/open HTTP/1.1\r\nHost: private.example\r\nX-Forwarded-Host: x\r\nConnection: close\r\n\r\n",
-		"GET /open HTTP/1.1\r\nHost: x\r\nHost: private.example\r\nConnection: close\r\n\r\n",
-		"GET /open HTTP/1.1\r\nHost: PRIVATE.example.:80\r\nConnection: close\r\n\r\n",
-		"GET /open HTTP/1.1\r\nHost: x, private.example\r\nX-Forwarded-Host: x\r\nConnection: close\r\n\r\n",
+		"GET http://private.example/private HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n",
+		"GET http://x/private HTTP/1.1\r\nHost: private.example\r\nX-Forwarded-Host: private.example\r\nConnection: close\r\n\r\n",
+		"GET /private HTTP/1.1\r\nHost: x\r\nHost: private.example\r\nConnection: close\r\n\r\n",
+		"GET /private HTTP/1.1\r\nHost: PRIVATE.example.:80\r\nConnection: close\r\n\r\n",
+		"GET /private HTTP/1.1\r\nHost: x, private.example\r\nX-Forwarded-Host: private.example\r\nConnection: close\r\n\r\n",
 	} {
 		status, err := sendRaw(address, f.Client, raw)
 		// Whether it passes is a question of the host that the application gets with it; the application complains.

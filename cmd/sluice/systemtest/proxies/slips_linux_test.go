@@ -26,10 +26,13 @@ import (
 var allSlips = flag.Bool("all-slips", false, "misspell every word of the shipped files; takes some minutes")
 
 // slipRoutes let anybody read /open, except on one host. A forged Authorization is ignored there, and must not arrive.
+// The proxies name the site site.example, whose routes equal those without a host.
 // The route www belongs to another application, which the proxies do not serve.
 const slipRoutes = `SLUICE_ROUTES=[
 	{ name = "app", path = "/", upstream = %[1]q, rules = [{ methods = ["*"] }] },
-	{ name = "open", path = "/open", upstream = %[1]q, credentials = ["x-api-key"], forward_token = true, rules = [{ methods = ["GET"], anonymous = true }, { methods = ["*"] }] },
+	{ name = "open", path = "/open", upstream = %[1]q, bypasses = ["private"], credentials = ["x-api-key"], forward_token = true, rules = [{ methods = ["GET"], anonymous = true }, { methods = ["*"] }] },
+	{ name = "site", host = "site.example", path = "/", upstream = %[1]q, rules = [{ methods = ["*"] }] },
+	{ name = "site-open", host = "site.example", path = "/open", upstream = %[1]q, bypasses = ["private"], credentials = ["x-api-key"], forward_token = true, rules = [{ methods = ["GET"], anonymous = true }, { methods = ["*"] }] },
 	{ name = "www", host = "www.example", path = "/", upstream = "http://127.0.0.1:1", rules = [{ methods = ["*"], anonymous = true }] },
 	{ name = "private", host = "private.example", path = "/", upstream = %[1]q, rules = [{ methods = ["*"] }] }]`
 
@@ -83,16 +86,17 @@ func TestSlips_ProxyFiles_Long(t *testing.T) {
 	t.Parallel()
 	upstream := httptest.NewServer(http.HandlerFunc(slipApplication))
 	t.Cleanup(upstream.Close)
-	c := harness.StartCluster(t, harness.Options{Nodes: 1, Variables: []string{fmt.Sprintf(slipRoutes, upstream.URL), "SLUICE_LIMITS__ANONYMOUS__LIMIT=1000000"}})
+	c := harness.StartCluster(t, harness.Options{Nodes: 1, Variables: []string{fmt.Sprintf(slipRoutes, upstream.URL), "SLUICE_LIMITS__ANONYMOUS__LIMIT=1000000", "SLUICE_CORS__FORWARD_PREFLIGHTS=true"}})
+	nameSite := strings.NewReplacer("sluice_site *", "sluice_site site.example", "str(*)", "str(site.example)", "$server_name", "site.example").Replace
 	shipped := func(paths ...string) map[string]string {
 		files := map[string]string{}
 		for _, path := range paths {
-			files[filepath.Base(path)] = harness.RepositoryFile(t, "deploy/"+path)
+			files[filepath.Base(path)] = nameSite(harness.RepositoryFile(t, "deploy/"+path))
 		}
 		return files
 	}
 	site := shipped("forward-auth/nginx-server.conf", "forward-auth/nginx-location.conf")
-	site["site.conf"] = regexp.MustCompile(`"[^"]*/forward-auth/`).ReplaceAllString(harness.ManualSite(t), `"`)
+	site["site.conf"] = regexp.MustCompile(`"[^"]*/forward-auth/`).ReplaceAllString(nameSite(harness.ManualSite(t)), `"`)
 	site["site.conf"] = strings.Replace(site["site.conf"], "location / {", "include protocols.conf;\nlocation / {", 1)
 	site["protocols.conf"] = protocolLocations()
 	var protocolPaths []string

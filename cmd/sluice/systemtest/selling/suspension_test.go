@@ -166,7 +166,7 @@ func (g *suspensionGame) play() {
 	}
 	g.signIn(g.Owner, g.ID) // no call has ended this session
 	for _, credential := range g.inside {
-		for _, path := range []string{"/api/v1/triggers", "/api/v1/auth/verify"} {
+		for _, path := range []string{"/api/v1/triggers", "/api/v1/auth/verify?anonymous=deny"} {
 			res, err := harness.Send(g.anyNode(), harness.Request{Path: path, Token: credential, Address: harness.NewAddress()})
 			if err != nil || (res.Status != http.StatusUnauthorized && res.Status != http.StatusForbidden) { // some sessions have ended
 				t.Errorf("%s: got %v and %v, want a 401 or a 403", path, res, err)

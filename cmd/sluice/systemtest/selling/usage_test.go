@@ -28,7 +28,7 @@ type usageClient struct {
 
 // ask sends the i-th of several kinds of requests. It reports whether there was an answer.
 func (k *usageClient) ask(url string, i int) bool {
-	paths := []string{"/api/v1/auth/verify", "/api/v1/events", "/api/v1/auth/me", "/api/v1/triggers"} // the key lacks the last one's scope
+	paths := []string{"/api/v1/auth/verify?anonymous=deny", "/api/v1/events", "/api/v1/auth/me", "/api/v1/triggers"} // the key lacks the last one's scope
 	req, _ := http.NewRequest("GET", url+paths[i%len(paths)], nil)
 	req.Header.Set("X-API-Key", k.Secret)
 	// On a connection that was used before, Go would repeat a request unseen.

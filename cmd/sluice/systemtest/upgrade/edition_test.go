@@ -190,7 +190,7 @@ func TestJoin_WithoutTheEdition_Long(t *testing.T) {
 	if status := c.CleanStatus(1); strings.Contains(status, "on its node") {
 		t.Errorf("the status names a difference between nodes from `sluice init`:\n%s", status)
 	}
-	verify := harness.Request{Path: "/api/v1/auth/verify", Key: c.CreateKey(t, "first")}
+	verify := harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Key: c.CreateKey(t, "first")}
 	addBareNode(c)
 	for _, onFailure := range []string{"refuse", "serve"} {
 		c.Cmd.Env = append(harness.CleanEnvironment(), "SLUICE_ON_FAILURE="+onFailure)

@@ -21,7 +21,7 @@ async function main() {
   assert.deepEqual(listed.data.map((key) => key.id), [made.id]);
 
   const application = client({ "X-API-Key": made.key });
-  const verified = await application.GET("/api/v1/auth/verify");
+  const verified = await application.GET("/api/v1/auth/verify", { params: { query: { anonymous: "deny" } } });
   assert.equal(verified.response.headers.get("X-Auth-Key"), made.id);
   const check = expect(await application.POST("/api/v1/limits/check", { body: { key: "login:ada", limit: 5, window_seconds: 60 } }));
   assert.deepEqual([check.allowed, check.remaining], [true, 4]);

@@ -116,11 +116,12 @@ func misuse(r *http.Request) string {
 		if method == "" {
 			return "no X-Auth-Method"
 		}
+	case strings.HasPrefix(r.URL.Path, "/private"):
+		if host, _, _ := strings.Cut(strings.ToLower(r.Host), ":"); strings.TrimSuffix(host, ".") != "private.example" {
+			return "only another host has this path"
+		}
 	default:
 		return "no route has this path"
-	}
-	if host, _, _ := strings.Cut(strings.ToLower(r.Host), ":"); strings.TrimSuffix(host, ".") == "private.example" && !strings.Contains(" "+r.Header.Get("X-Auth-Scopes")+" ", " events:read ") {
-		return "the host needs events:read"
 	}
 	return ""
 }

@@ -36,6 +36,7 @@ func toApp(address string, change func(header http.Header)) http.Handler {
 		r.Out.URL = &url.URL{Scheme: "http", Host: address, Opaque: rawTarget(r.In)}
 		r.Out.Host = r.In.Host
 		r.Out.Header["X-Forwarded-For"] = r.In.Header["X-Forwarded-For"]
+		r.Out.Header["X-Forwarded-Host"] = r.In.Header["X-Forwarded-Host"]
 		change(r.Out.Header)
 	}}
 }
@@ -104,7 +105,8 @@ type envoyBootstrap struct {
 							} `yaml:"typed_config"`
 						} `yaml:"early_header_mutation_extensions"`
 						RouteConfig struct {
-							Remove []string `yaml:"request_headers_to_remove"`
+							Remove []string                                       `yaml:"request_headers_to_remove"`
+							Add    []struct{ Header struct{ Key, Value string } } `yaml:"request_headers_to_add"`
 						} `yaml:"route_config"`
 						HTTPFilters []struct {
 							TypedConfig struct {
@@ -202,6 +204,9 @@ func startAuthEnvoy(t *testing.T, p *Protected, _ bool) string {
 			if filter.HTTPService.Response.Success.match(name) {
 				w.Header()[name] = lines
 			}
+		}
+		for _, added := range manager.RouteConfig.Add {
+			r.Header.Set(added.Header.Key, strings.ReplaceAll(added.Header.Value, "%REQ(:AUTHORITY)%", r.Host))
 		}
 		application.ServeHTTP(w, r)
 	})).URL

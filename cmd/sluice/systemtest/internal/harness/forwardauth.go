@@ -200,7 +200,7 @@ func startAuthTraefik(t *testing.T, p *Protected, hop bool) string {
 	c := p.AuthConfig("traefik/traefik.yml")
 	c.Beside = []string{"forward-auth/traefik/dynamic.yml"}
 	c.Ports = []string{"127.0.0.1:8001"}
-	c.Replace = append(c.Replace, "# - Cookie", "- Cookie") // as for routes with cookies
+	c.Replace = append(c.Replace, `Cookie: "" # For routes`, "# For routes") // as for routes with cookies
 	if hop {
 		c.Replace = append(c.Replace, "# forwardedHeaders:", "forwardedHeaders:", `#   trustedIPs: ["10.0.0.5"]`, `  trustedIPs: ["`+ProxyAddress+`"]`,
 			"trustForwardHeader: false", "trustForwardHeader: true")
