@@ -66,6 +66,7 @@ type releaseData struct {
 	Revoked string `json:"revoked_key"`
 	Child   string `json:"child_key"` // made by the revoked one; "": none
 
+	// An archive has those of these parts that it was made with, or has taken over from its predecessor.
 	Others []string    `json:"other_keys"`
 	Sold   *soldData   `json:"sold"`   // nil below level 5
 	Level6 *level6Data `json:"level6"` // nil below level 6
@@ -78,6 +79,7 @@ type releaseData struct {
 	Level12 *level12Data `json:"level12"` // nil below level 12
 	Level13 *level13Data `json:"level13"` // nil below level 13
 	Level14 *level14Data `json:"level14"` // nil below level 14
+	Level15 *level15Data `json:"level15"` // nil below level 15
 }
 
 func readRelease(t *testing.T, name string) (data releaseData) {

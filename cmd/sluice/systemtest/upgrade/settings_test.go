@@ -27,6 +27,7 @@ import (
 
 // TestUpgrade_SettingsKeepTheirValues_Long takes the settings from the previous release's manual, example files and tests. If that
 // release loads them, this one must load them with the same effective values.
+// That release gets the edition, whose defaults are now the only ones.
 func TestUpgrade_SettingsKeepTheirValues_Long(t *testing.T) {
 	longtest.Skip(t)
 	before := previousBinary(t)
@@ -58,11 +59,13 @@ func TestUpgrade_SettingsKeepTheirValues_Long(t *testing.T) {
 	}
 }
 
-// TestUpgrade_InitWritesTheSameSettings_Long compares the files of plain `sluice init`, apart from their comments.
+// TestUpgrade_InitWritesTheSameSettings_Long compares the files of plain `sluice init`, apart from their comments and
+// the values that have become defaults.
 func TestUpgrade_InitWritesTheSameSettings_Long(t *testing.T) {
 	longtest.Skip(t)
 	before := previousBinary(t)
 	t.Parallel()
+	defaults := []string{"restrict_local_operators = true", "[auth]", `registration = "closed"`, `max_session_age = "720h"`, "[cors]", "forward_preflights = false"}
 	for _, flags := range [][]string{
 		nil, {"--upstream", "http://127.0.0.1:9000"}, {"--upstream", "https://shop.example", "--public-url", "https://auth.example"},
 		{"--upstream", "http://app:8000", "--domain", "api.example.com"},
@@ -72,7 +75,9 @@ func TestUpgrade_InitWritesTheSameSettings_Long(t *testing.T) {
 			dir := t.TempDir()
 			harness.RunInitWith(t, program, append([]string{"--dir", dir}, flags...)...)
 			text := strings.ReplaceAll(string(harness.ReadFile(t, filepath.Join(dir, "node.toml"))), dir, "DIR")
-			written[i] = slices.DeleteFunc(strings.Split(text, "\n"), func(line string) bool { return line == "" || line[0] == '#' })
+			written[i] = slices.DeleteFunc(strings.Split(text, "\n"), func(line string) bool {
+				return line == "" || line[0] == '#' || slices.Contains(defaults, line)
+			})
 		}
 		if !slices.Equal(written[0], written[1]) {
 			t.Errorf("%q: got %q, want %q", flags, written[1], written[0])
@@ -88,7 +93,7 @@ func compareSettings(t *testing.T, before string, f harness.Fence, variables []s
 	if err != nil {
 		return false
 	}
-	want, err := effectiveValues(t, before, file, variables)
+	want, err := effectiveValues(t, before, file, append([]string{"SLUICE_EDITION=2027"}, variables...))
 	if err != nil {
 		return false
 	}
@@ -98,7 +103,9 @@ func compareSettings(t *testing.T, before string, f harness.Fence, variables []s
 		return true
 	}
 	for key, value := range want {
-		if !reflect.DeepEqual(got[key], value) {
+		// That release prints false for these two if they are left out, which now means something else.
+		leftOut := (key == "auth.invitations" || key == "http.proxy_protocol") && got[key] == nil && value == false
+		if key != "edition" && !leftOut && !reflect.DeepEqual(got[key], value) {
 			t.Errorf("%s: %s is %v, and was %v", f.Place, key, got[key], value)
 		}
 	}

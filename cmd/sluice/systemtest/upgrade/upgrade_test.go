@@ -65,10 +65,10 @@ func openArchive(t *testing.T, release string) *harness.Cluster {
 	if got := res.Header.Get("X-RateLimit-Limit"); got != "77" {
 		t.Errorf("limit %q, want the 77 of the live settings", got)
 	}
-	harness.Must(t, c.URLs[0], harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Key: keys.Live, Address: harness.NewAddress()}, http.StatusOK)
+	harness.Must(t, c.URLs[0], harness.Request{Path: "/api/v1/auth/verify", Key: keys.Live, Address: harness.NewAddress()}, http.StatusOK)
 	wantKeyRefused(t, c.URLs[0], keys.Revoked)
 	if keys.Child != "" { // it was good then, and stays so
-		harness.Must(t, c.URLs[0], harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Key: keys.Child, Address: harness.NewAddress()}, http.StatusOK)
+		harness.Must(t, c.URLs[0], harness.Request{Path: "/api/v1/auth/verify", Key: keys.Child, Address: harness.NewAddress()}, http.StatusOK)
 	}
 	if keys.Sold != nil {
 		keys.Sold.check(t, c.URLs[0], token, 37)
@@ -76,7 +76,7 @@ func openArchive(t *testing.T, release string) *harness.Cluster {
 	othersWork := func() {
 		t.Helper()
 		for _, key := range keys.Others {
-			harness.Must(t, c.URLs[0], harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Key: key, Address: harness.NewAddress()}, http.StatusOK)
+			harness.Must(t, c.URLs[0], harness.Request{Path: "/api/v1/auth/verify", Key: key, Address: harness.NewAddress()}, http.StatusOK)
 		}
 		if keys.Level6 != nil {
 			keys.Level6.check(t, c)
@@ -105,6 +105,9 @@ func openArchive(t *testing.T, release string) *harness.Cluster {
 		if keys.Level14 != nil {
 			keys.Level14.check(t, c)
 		}
+		if keys.Level15 != nil {
+			keys.Level15.check(t, c)
+		}
 	}
 	undo := func() {
 		t.Helper()
@@ -123,12 +126,14 @@ func openArchive(t *testing.T, release string) *harness.Cluster {
 	c.Operate(t, 1, "user", "create", "newcomer", "newcomer@example.com")
 
 	before := c.Status(t, 1).Level
-	if keys.Sold == nil {
-		c.Operate(t, 1, "policy", "apply", level5Settings(t), "--yes")
+	if keys.Level < state.Level5 {
+		c.Operate(t, 1, "policy", "apply", level5Settings(t), "--yes", "--prune")
 	} else {
 		if err := raiseLevel(t, embedNodes(t, c, 1)); err != nil {
 			t.Fatal(err)
 		}
+	}
+	if keys.Sold != nil {
 		keys.Sold.check(t, c.URLs[0], token, 38)
 	}
 	if after := c.Status(t, 1).Level; before != keys.Level || after != state.Level {
@@ -143,7 +148,7 @@ func openArchive(t *testing.T, release string) *harness.Cluster {
 	wantKeyRefused(t, c.URLs[0], keys.Live)
 	c.Operate(t, 1, "restore", filepath.Join(c.Dir, "state.backup"), "--force", "--yes-replace", c.Status(t, 1).ClusterID)
 	c.WaitReadyz(t, 1, harness.ReadyWithin)
-	harness.Must(t, c.URLs[0], harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Key: keys.Live, Address: harness.NewAddress()}, http.StatusOK)
+	harness.Must(t, c.URLs[0], harness.Request{Path: "/api/v1/auth/verify", Key: keys.Live, Address: harness.NewAddress()}, http.StatusOK)
 	othersWork()
 	undo()
 	return c
@@ -154,7 +159,7 @@ func openArchive(t *testing.T, release string) *harness.Cluster {
 func wantKeyRefused(t *testing.T, base, key string) {
 	t.Helper()
 	for end := time.Now().Add(harness.GiveUpAfter); ; {
-		got, err := harness.Send(base, harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Key: key, Address: harness.NewAddress()})
+		got, err := harness.Send(base, harness.Request{Path: "/api/v1/auth/verify", Key: key, Address: harness.NewAddress()})
 		if err == nil && got.Status == http.StatusUnauthorized {
 			return
 		}
@@ -215,10 +220,10 @@ var grace = harness.Account{Username: "grace", Password: "seven lamps by the tid
 func (d *level6Data) check(t *testing.T, c *harness.Cluster) {
 	t.Helper()
 	url := c.URLs[0]
-	harness.Must(t, url, harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Key: d.DefaultKey, Address: harness.NewAddress()}, http.StatusOK)
+	harness.Must(t, url, harness.Request{Path: "/api/v1/auth/verify", Key: d.DefaultKey, Address: harness.NewAddress()}, http.StatusOK)
 	wantKeyRefused(t, url, d.EndedKey)
 	for _, blocked := range []string{"192.0.2.7", "2001:db8:bad::1"} {
-		harness.Must(t, url, harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Key: d.DefaultKey, Address: blocked}, http.StatusForbidden)
+		harness.Must(t, url, harness.Request{Path: "/api/v1/auth/verify", Key: d.DefaultKey, Address: blocked}, http.StatusForbidden)
 	}
 	user := grace
 	user.Address = harness.NewAddress()
@@ -323,28 +328,29 @@ window = 'month'
 	return path
 }
 
-// startElsewhere starts the one node of a directory that was made with ports which others may have by now.
+// startElsewhere starts the nodes of a directory that was made with ports which others may have by now.
 func startElsewhere(t *testing.T, c *harness.Cluster, variables ...string) {
 	t.Helper()
-	port, err := sluicetest.Ports(4)
-	if err != nil {
-		t.Fatal(err)
-	}
-	path := filepath.Join(c.Dir, "node1.toml")
-	text, err := os.ReadFile(path)
+	tables := []string{"http", "peer", "gossip", "admin"}
+	files, _ := filepath.Glob(filepath.Join(c.Dir, "node?.toml")) // the pattern is valid
+	port, err := sluicetest.Ports(len(tables) * len(files))
 	if err != nil {
 		t.Fatal(err)
 	}
 	var replacements []string
-	for i, table := range []string{"http", "peer", "gossip", "admin"} {
-		replacements = append(replacements, "\""+harness.NodeSetting(t, c, 1, table)+"\"", fmt.Sprintf("\"127.0.0.1:%d\"", port+i))
+	c.URLs = nil
+	for node := range files {
+		c.URLs = append(c.URLs, "http://"+harness.LoopbackAt(port))
+		for _, table := range tables {
+			replacements = append(replacements, strconv.Quote(harness.NodeSetting(t, c, node+1, table)), strconv.Quote(harness.LoopbackAt(port)))
+			port++
+		}
 	}
-	if err := os.WriteFile(path, []byte(strings.NewReplacer(replacements...).Replace(string(text))), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	c.URLs = []string{fmt.Sprintf("http://127.0.0.1:%d", port)}
 	c.Cmd.Env = append(harness.CleanEnvironment(), variables...)
-	c.StartNode(t, 1)
+	for node, path := range files {
+		harness.WriteExample(t, path, strings.NewReplacer(replacements...).Replace(string(harness.ReadFile(t, path))))
+		c.StartNode(t, node+1)
+	}
 }
 
 // TestUpgrade_ExampleConfiguration_Long checks two files of 0.7.0 and of each later release: the example, and the reference that spells
