@@ -48,7 +48,7 @@ function forEach(count, act) {
 
 async function fill() {
   writeFileSync(join(cluster.dir, 'settings.toml'), settings);
-  await cluster.shell('sluice settings apply settings.toml --yes');
+  await cluster.shell('sluice settings apply settings.toml --yes --prune');
   const step = 10_000;
   for (let first = 0; first < owners; first += step) {
     const numbers = Array.from({ length: step }, (_, i) => first + i);

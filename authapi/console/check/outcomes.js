@@ -38,7 +38,7 @@ async function signInBeside(username) {
 const steps = {
   async 'a seller has a customer'() {
     writeFileSync(join(cluster.dir, 'settings.toml'), settings);
-    await cluster.shell('sluice settings apply settings.toml --yes');
+    await cluster.shell('sluice settings apply settings.toml --yes --prune');
     key = JSON.parse(await cluster.shell('sluice key create Production --organization default --owner cus_1 --output json'));
     await cluster.shell('sluice balance create default renders --owner cus_1');
     await signInAsSupport(support, cluster);

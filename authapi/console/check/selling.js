@@ -60,7 +60,7 @@ async function subscribe(name, plan, refill, spent) {
 
 async function openShop() {
   writeFileSync(join(cluster.dir, 'settings.toml'), settings);
-  await cluster.shell('sluice settings apply settings.toml --yes');
+  await cluster.shell('sluice settings apply settings.toml --yes --prune');
   for (const [i, name] of refused.entries()) {
     const key = await subscribe(name, 'hobby', 1200 + 400 * i, 1000);
     for (let n = 0; n < 23 - 7 * i; n++) await spend(key, 1, 429);

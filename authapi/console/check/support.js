@@ -57,7 +57,7 @@ export function supportSteps(walk) {
     async 'support finds a customer, and sees quota, usage, period and refusal'() {
       const { cluster, operator, open } = walk();
       writeFileSync(join(cluster.dir, 'plans.toml'), settings);
-      await cluster.shell('sluice settings apply plans.toml --yes');
+      await cluster.shell('sluice settings apply plans.toml --yes --prune');
       const { token } = await call('POST', 'auth/register', '', { username: 'support', email: 'support@example.com', password });
       const { id } = await call('POST', 'organizations', token, { name: 'Shop' });
       const keyOf = (owner) => call('POST', 'api-keys', token, { name: 'Production', organization_id: id, owner, scopes: ['events:read'], metadata: { city: `Town of ${owner}` } });

@@ -18,7 +18,7 @@ export async function walkFailingUpstream(cluster, operator) {
   writeFileSync(join(cluster.dir, 'shop.toml'), `
     routes = [{ name = "shop", path = "/shop", upstream = "${upstream}", rules = [{ methods = ["GET"], anonymous = true }] }]
     limits.policies = [{ name = "closed", by = ["address"], routes = ["shop"], limit = 9, window = "1h" }]`);
-  await cluster.shell('sluice settings apply shop.toml --yes');
+  await cluster.shell('sluice settings apply shop.toml --yes --prune');
   const seen = { 429: 0, 502: 0 };
   await until('failures and refusals', async () => {
     const answer = await fetch(`${cluster.users[1]}/shop`);

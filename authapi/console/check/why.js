@@ -44,7 +44,7 @@ export async function walkWhy(cluster, visitors, offer) {
   });
   await once(application.listen(0, '127.0.0.1').unref(), 'listening');
   writeFileSync(join(cluster.dir, 'why.toml'), offer + settings(`http://127.0.0.1:${application.address().port}`));
-  await cluster.shell('sluice settings apply why.toml --yes');
+  await cluster.shell('sluice settings apply why.toml --yes --prune');
   const { key } = JSON.parse(await cluster.shell('sluice key create Chat --owner cus_why --output json'));
   const balance = JSON.parse(await cluster.shell('sluice balance create default renders --owner cus_why --refill 50 --output json'));
 

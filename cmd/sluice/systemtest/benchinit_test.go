@@ -102,7 +102,7 @@ func TestBench_NamesAPIHostsIfARouteHidesTheAPI_Long(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "settings.toml")
 		harness.WriteExample(t, file, harness.ReadPage(t, "docs/operate/bench.md").Blocks("toml")[0].Text+
 			fmt.Sprintf("[[routes]]\nname = 'app'\npath = '/'\nupstream = %q\nrules = [{ methods = ['*'] }]\n", server.URL))
-		c.Operate(t, 1, "settings", "apply", file, "--yes")
+		c.Operate(t, 1, "settings", "apply", file, "--yes", "--prune")
 		out, err := benchCommand(t, "accuracy --trials top-up --admin "+c.AdminURL(t, 1)).CombinedOutput()
 		if err == nil || !strings.Contains(string(out), "set api_hosts") || strings.Contains(string(out), "needs a seller") {
 			t.Errorf("got %v, and %s", err, out)
@@ -121,7 +121,7 @@ func TestBench_NeedsOnlyTheAdminListener_Long(t *testing.T) {
 	apply := func(settings string) {
 		file := filepath.Join(t.TempDir(), "settings.toml")
 		harness.WriteExample(t, file, settings)
-		harness.Control{Cluster: c, T: t}.Run(1, "settings", "apply", file, "--yes")
+		harness.Control{Cluster: c, T: t}.Run(1, "settings", "apply", file, "--yes", "--prune")
 	}
 
 	run := benchJSON[bench.LoadReport](t, "run --rate 150"+brief)

@@ -62,7 +62,7 @@ limits.policies = [
 ]`, application.URL)
 	file := filepath.Join(t.TempDir(), "settings.toml")
 	harness.WriteExample(t, file, settings)
-	c.Run(1, "settings", "apply", file, "--yes")
+	c.Run(1, "settings", "apply", file, "--yes", "--prune")
 	secret, stderr, err := c.Command(t, 1, "key", "create", "load", "--owner", "acme")
 	if err != nil {
 		t.Fatal(err, stderr)

@@ -41,7 +41,7 @@ func TestBenchAccuracy_Balances_Long(t *testing.T) {
 	upstream, settings, output := fmt.Sprint("127.0.0.1:", port), filepath.Join(t.TempDir(), "trials.toml"), filepath.Join(t.TempDir(), "report.json")
 	harness.WriteExample(t, settings, strings.ReplaceAll(harness.ReadPage(t, "docs/operate/bench.md").Blocks("toml")[0].Text, "127.0.0.1:9777", upstream))
 	seller := harness.Register(t, c.URLs[0])
-	c.Run(1, "settings", "apply", settings, "--yes")
+	c.Run(1, "settings", "apply", settings, "--yes", "--prune")
 	c.Run(1, "org", "set-seller", seller.Organization)
 	c.Run(1, "org", "set-plan", seller.Organization, "bench")
 

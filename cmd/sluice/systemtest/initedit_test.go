@@ -18,7 +18,7 @@ func TestInit_NamesAHiddenEdit_Long(t *testing.T) {
 	live := filepath.Join(t.TempDir(), "live.toml")
 	const route = "[[routes]]\npath = '/more'\nrules = [{ methods = ['GET'] }]\n"
 	harness.WriteExample(t, live, c.Operate(t, 1, "settings", "show")+route)
-	c.Operate(t, 1, "settings", "apply", live, "--yes")
+	c.Operate(t, 1, "settings", "apply", live, "--yes", "--prune")
 	wantNamed := func(want bool) {
 		t.Helper()
 		status, _, _ := c.Command(t, 2, "cluster", "status")

@@ -90,7 +90,7 @@ func (o *outageTrial) apply(settings string) {
 	o.t.Helper()
 	file := filepath.Join(o.Dir, "settings.toml")
 	harness.WriteExample(o.t, file, settings)
-	o.Operate(o.t, 1, "settings", "apply", file, "--yes")
+	o.Operate(o.t, 1, "settings", "apply", file, "--yes", "--prune")
 }
 
 // fired returns the names of all alerts that have fired so far.

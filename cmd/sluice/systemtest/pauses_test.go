@@ -252,7 +252,7 @@ func (p *pausing) applyRoute(node int, scopes string) {
 	file := filepath.Join(p.T.TempDir(), "settings.toml")
 	harness.WriteExample(p.T, file, text)
 	// The command fails if a node does not confirm the settings, although they are stored.
-	stdout, stderr, err := p.Command(p.T, node, "settings", "apply", file, "--yes")
+	stdout, stderr, err := p.Command(p.T, node, "settings", "apply", file, "--yes", "--prune")
 	if shown := p.Operate(p.T, node, "settings", "show"); strings.Contains(shown, "events:write") != (scopes != "") {
 		p.T.Fatalf("settings apply: %v\n%s%s", err, stdout, stderr)
 	}

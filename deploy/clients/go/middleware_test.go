@@ -88,7 +88,7 @@ jwks = '{"kty":"OKP","crv":"Ed25519","x":%q}'
 `, dev.organization, encode(public))
 	file := filepath.Join(t.TempDir(), "settings.toml")
 	must(0, os.WriteFile(file, settings, 0o600))
-	dev.operate("settings", "apply", file, "--yes")
+	dev.operate("settings", "apply", file, "--yes", "--prune")
 	must(clientOf(dev.nodes...).UpdateOwner(t.Context(), "ada", OwnerUpdate{Name: Set("Ada")}))
 
 	groups := slices.Repeat([]string{"6f1c0a52-8d3e-4b7a-9c15-2e4d6f8a0b1c"}, 300)

@@ -105,7 +105,7 @@ limits.policies = [
 		keys[name] = c.CreateKey(t, name, "--owner", name, "--scope", "mcp:use")
 	}
 	runPublicClient(t, c, script("listen.test.js"), harness.Object{
-		"keys": keys, "revoke": commandAtLastNode(c, "key", "revoke", "revoked"), "narrow": commandAtLastNode(c, "settings", "apply", narrower, "--yes"),
+		"keys": keys, "revoke": commandAtLastNode(c, "key", "revoke", "revoked"), "narrow": commandAtLastNode(c, "settings", "apply", narrower, "--yes", "--prune"),
 		"costs": commandAtLastNode(c, "requests", "--owner", "leaving", "--output", "json"), "pid": c.ByHand[1].Cmd.Process.Pid,
 	})
 	harness.Control{Cluster: c, T: t}.Ended(1)

@@ -27,6 +27,7 @@ func TestKeys_Nginx_Long(t *testing.T) {
 	p := &harness.Protected{Cluster: c, App: harness.StartApp(t)}
 	s := &shop{Protected: p, api: harness.StartProxy(t, c, "nginx.conf", nginx), site: harness.StartAuthNginx(t, p, false)}
 	p.Owner = harness.Register(t, s.api)
+	c.Operate(t, 1, "org", "set-seller", p.Owner.Organization)
 	s.backend = p.Owner.NewKey(t, s.api, 0, "*").Secret
 	t.Run("fields and calls", s.fieldsAndCalls)
 	t.Run("shared limit", s.sharedLimit)

@@ -63,7 +63,7 @@ func (s *weatherShop) applyPrices(example, upstream string) {
 func (s *weatherShop) applySettings(text string) {
 	name := filepath.Join(s.Dir, "settings.toml")
 	harness.WriteExample(s.T, name, strings.ReplaceAll(text, "upstream_headers", "# upstream_headers"))
-	s.Run(1, "settings", "apply", name, "--yes")
+	s.Run(1, "settings", "apply", name, "--yes", "--prune")
 }
 
 // prepay gives a new customer credits. It returns the customer's key, and the path of the balance.

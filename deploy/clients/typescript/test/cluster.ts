@@ -50,7 +50,7 @@ export function startSelling({ dir, organization } = dev, further = "") {
   const settings = join(dir, "selling.toml");
   writeFileSync(settings, readFileSync(join(import.meta.dirname, "../../selling.toml"), "utf8") + further);
   operate("org", "set-seller", organization);
-  operate("settings", "apply", settings, "--yes");
+  operate("settings", "apply", settings, "--yes", "--prune");
 }
 
 export const clientOf = (nodes: string[], key = dev.key) => new Sluice({ nodes, key, timeoutMs: patience });

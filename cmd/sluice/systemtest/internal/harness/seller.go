@@ -72,6 +72,7 @@ func (s *Seller) NewKey(node int, owner string, rateLimit Object) APIKey {
 	s.T.Helper()
 	if s.Account.Token == "" {
 		s.Account = Register(s.T, s.URLs[node-1])
+		s.Run(node, "org", "set-seller", s.Account.Organization)
 	}
 	body := Object{"name": Unique("key"), "organization_id": s.Account.Organization, "scopes": []string{"limits:check"},
 		"environment": "test", "rate_limit": rateLimit}
