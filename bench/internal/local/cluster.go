@@ -162,11 +162,8 @@ func (c *Cluster) command(ctx context.Context, file io.Reader, args ...string) e
 func (c *Cluster) writeKeys(w io.Writer, first, end int) error {
 	out := bufio.NewWriterSize(w, 64<<10)
 	for i := first; i < min(end, c.cfg.Organizations); i++ {
-		fmt.Fprintf(out, `{"type":"user","username":"bench-%d","email":"bench-%[1]d@bench.example"`, i)
-		if c.cfg.Owners {
-			fmt.Fprintf(out, `,"personal_organization_id":%q`, organizationID(i))
-		}
-		fmt.Fprintln(out, "}")
+		fmt.Fprintf(out, `{"type":"user","username":"bench-%d","email":"bench-%[1]d@bench.example","personal_organization_id":%q}`+"\n", i, organizationID(i))
+		fmt.Fprintf(out, `{"type":"organization","id":%q,"seller":true}`+"\n", organizationID(i)) // only a seller's keys have their own owners
 	}
 	for i := first; i < end; i++ {
 		if _, err := fmt.Fprintf(out, `{"type":"api_key","name":"key %d",%s,"sha256":"%x","scopes":["events:read","limits:check"]}`+"\n",
