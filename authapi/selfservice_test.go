@@ -438,14 +438,9 @@ func TestSelfService_Warnings(t *testing.T) {
 	}
 	imported := func(line string) string { return warned(s.Server.Import(ctx, strings.NewReader(line), 1, false)) }
 	p := s.Register()
-	const passes = "passes the routes admin, notes, own: list what every account may do in scopes.self_service"
-	wantText(t, warned(s.Server.CreateUser(ctx, by, "cust", "cust@example.com")), passes)
-	wantText(t, imported(`{"type":"user","username":"moved","email":"moved@example.com"}`), passes)
-	wantText(t, warned(s.Server.SetPlan(ctx, by, p.Org, "pro")), "quota at the route app counts only by owner", "scopes.self_service")
-
 	s.setList(&[]string{})
-	if got := warned(s.Server.CreateUser(ctx, by, "later", "later@example.com")) + warned(s.Server.SetPlan(ctx, by, p.Org, "pro")); got != "" {
-		t.Errorf("with the list: got %q, want no warning", got)
+	if got := warned(s.Server.CreateUser(ctx, by, "cust", "cust@example.com")) + warned(s.Server.SetPlan(ctx, by, p.Org, "pro")); got != "" {
+		t.Errorf("got %q, want no warning", got)
 	}
 	wantText(t, warned(s.Server.Repairs().AddMember(ctx, by, s.seller, "cust", state.RoleViewer, "")), "the viewer has the scopes of rules at the routes notes, own")
 	secret, _ := apitest.NewKey()

@@ -85,7 +85,6 @@ func (rs *Repairs) CreateUser(ctx context.Context, by Operator, username, email 
 	if err != nil {
 		return CreatedUser{}, operatorError(err)
 	}
-	Warn(ctx, accountWarning(s.settings.Live())...)
 	return made, nil
 }
 

@@ -54,7 +54,7 @@ func (m Importer) Import(ctx context.Context, r io.Reader, firstLine int, dryRun
 		State: s.state, Cluster: s.cluster, Settings: s.settings, Sealer: s.sealer, Passwords: s.passwords, Accounts: s.accounts,
 		Owners: s.cfg.Owners, Clock: s.clock, Auth: s.cfg.Auth,
 		Event: by.event, CatchUpOnLocked: s.catchUpOnLocked, WithoutActor: withoutActor,
-		Warn: Warn, AccountWarning: accountWarning, UnlistedAdvice: unlistedAdvice,
+		Warn: Warn, UnlistedAdvice: unlistedAdvice,
 		WithOrganization: func(ctx context.Context, id string) (context.Context, error) { return s.withOrganization(ctx, by, id) },
 		Disable: func(ctx context.Context, id string) error {
 			_, err := s.setDisabled(ctx, by, id, true, "")

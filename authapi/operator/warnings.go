@@ -5,12 +5,10 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/internal/consequence"
-	"sluice/authapi/policy"
-	"sluice/raftfsm/state"
 )
 
-// This file passes warnings to operators. Package consequence finds those about single changes, accountWarning those about new
-// accounts, and package transfer those about imports.
+// This file passes warnings to operators. Package consequence finds those about single changes, and package transfer those about
+// imports.
 
 type warningsKey struct{}
 
@@ -29,14 +27,4 @@ func Warn(ctx context.Context, warnings ...string) {
 	for _, warning := range warnings {
 		fn(warning)
 	}
-}
-
-// accountWarning names the guarded routes that every account passes, unless the settings say what every account may do.
-func accountWarning(set *policy.Set) []string {
-	routes := set.GuardedRoutes(state.RoleOwner, new(state.Organization))
-	if set.SelfServiceScopes() != nil || routes == nil {
-		return nil
-	}
-	return []string{"every account has every scope in its personal organization, and so passes " + policy.NameRoutes(routes, consequence.MostRoutes) +
-		": list what every account may do in scopes.self_service, or switch to the edition 2027"}
 }

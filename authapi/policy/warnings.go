@@ -26,25 +26,18 @@ type riskKind int
 
 const (
 	skipsQuota riskKind = iota + 1
-	planSkipsQuota
 	spendsLiveUnits
 	viewerWrites
-	viewerHasEveryScope // viewerWrites under settings without scopes.self_service
 )
 
 // riskWarnings are formats that take the routes.
 var riskWarnings = map[riskKind]string{
 	skipsQuota: "a key without an owner skips the quota by owner, and uses %s for free: " +
 		"give it an owner with `sluice key update KEY --owner OWNER`, or require a plan that its organization lacks in the rules",
-	planSkipsQuota: "the plan's quota at %s counts only by owner, so this organization skips it with a session or a key without an owner, " +
-		"and gets a fresh one with each owner that it invents: set scopes.self_service, which makes the organization one customer",
 	spendsLiveUnits: "a test key spends the same quota or credits as its owner's live keys at %s: " +
 		`add environments = ["live"] to the rules to refuse test keys, or to the policy to exempt them`,
 	viewerWrites: "a viewer can write to %s, because a rule without scopes admits every role: " +
 		`require a scope such as "orders:write" for the methods that write`,
-	viewerHasEveryScope: "a viewer can write to %s, because a rule without scopes admits every role: " +
-		`require a scope such as "orders:write" for the methods that write, and set scopes.self_service, ` +
-		"because without it every account has every scope in its personal organization",
 }
 
 // AtRisk reports whether a key can have a [Risk] under any settings. A customer's live key cannot, so its account need not be read.
@@ -75,25 +68,12 @@ func (set *Set) KeyRisk(k *state.APIKey, a Account) Risk {
 	return r
 }
 
-// PlanRisk returns the risk of an organization's plan. A seller's plan has none, because it is meant for the seller's owners.
-func (set *Set) PlanRisk(org *state.Organization) Risk {
-	plan := set.termsOf(Account{Organization: org}).plan
-	if plan == "" || org.Seller || set.IsSelfService(org) {
-		return Risk{}
-	}
-	return Risk{kind: planSkipsQuota, plan: plan, environment: state.EnvLive, scopes: "*"}
-}
-
 // MemberRisk returns the risk of a role in an organization.
 func (set *Set) MemberRisk(role string, org *state.Organization) Risk {
 	if role != state.RoleViewer {
 		return Risk{}
 	}
-	r := Risk{kind: viewerWrites, plan: set.termsOf(Account{Organization: org}).plan, environment: state.EnvLive}
-	if set.selfService == nil {
-		r.kind = viewerHasEveryScope
-	}
-	return r
+	return Risk{kind: viewerWrites, plan: set.termsOf(Account{Organization: org}).plan, environment: state.EnvLive}
 }
 
 // RoutesAtRisk returns the sorted names of the routes at which a risk comes true. The risk must come from this Set.
@@ -112,7 +92,7 @@ func (set *Set) comesTrue(risk Risk, r *route.CompiledRoute, method string) bool
 	if risk.kind == 0 || !set.admitsRisk(risk, need.Rule) {
 		return false
 	}
-	if risk.kind == viewerWrites || risk.kind == viewerHasEveryScope {
+	if risk.kind == viewerWrites {
 		return method != http.MethodGet
 	}
 	if need.Rule.Cost == 0 {
@@ -126,9 +106,6 @@ func (set *Set) comesTrue(risk Risk, r *route.CompiledRoute, method string) bool
 	}
 	pays := func(plan string, owned bool) bool { return len(set.soldAt(&need, plan, risk.environment, owned)) > 0 }
 	onlyOwnersPay := func(plan string) bool { return pays(plan, true) && !pays(plan, false) }
-	if risk.kind == planSkipsQuota {
-		return onlyOwnersPay(risk.plan)
-	}
 	return !pays(risk.plan, false) && slices.ContainsFunc(append(set.Plans(), ""), onlyOwnersPay)
 }
 

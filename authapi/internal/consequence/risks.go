@@ -83,7 +83,6 @@ func (r *Risks) addGuards(org *state.Organization, m *state.Membership) {
 
 // addPlan adds the routes that an organization's new plan has opened to its keys and members.
 func (r *Risks) addPlan(before, after *state.Organization) {
-	r.addRisk(after.ID, r.set.PlanRisk(after))
 	// Callers with a plan of their own keep it, so all others of one kind get the same warning.
 	uncounted := func(kind string) string {
 		return policy.UncountedWarning(r.set, kind, policy.Account{Organization: before}, policy.Account{Organization: after})

@@ -161,9 +161,6 @@ func (m *Importer) Import(ctx context.Context, r io.Reader, firstLine int, dryRu
 	}
 	report.sort()
 	m.Warn(ctx, keys.Warnings()...)
-	if keys.accounts {
-		m.Warn(ctx, m.AccountWarning(keys.set)...)
-	}
 	return report, err
 }
 

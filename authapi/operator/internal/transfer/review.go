@@ -12,9 +12,8 @@ import (
 // review collects the warnings about the lines of an import. It is not safe for concurrent use.
 type review struct {
 	*consequence.Risks
-	set      *policy.Set
-	advice   func(unlisted []string) string
-	accounts bool // a line has created an account
+	set    *policy.Set
+	advice func(unlisted []string) string
 }
 
 func (m *Importer) newReview() *review {
@@ -27,7 +26,6 @@ func (r *review) addLine(line *importedRow, code byte) {
 	if code != state.RowDone {
 		return
 	}
-	r.accounts = r.accounts || line.row.User != nil
 	k := line.row.Key
 	if k == nil {
 		return

@@ -48,8 +48,6 @@ type Importer struct {
 
 	// Warn passes warnings to the operator.
 	Warn func(ctx context.Context, warnings ...string)
-	// AccountWarning returns the warnings for an import that has created an account.
-	AccountWarning func(set *policy.Set) []string
 	// UnlistedAdvice names scopes that a self-service organization lacks, and the cures.
 	UnlistedAdvice func(unlisted []string) string
 }
