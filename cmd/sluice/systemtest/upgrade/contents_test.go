@@ -80,7 +80,7 @@ func TestUpgrade_FindsDifferentContents_Long(t *testing.T) {
 	a := harness.Register(t, c.URLs[1])
 	key := a.NewKey(t, c.URLs[1], 0, "triggers:read")
 	harness.Must(t, c.URLs[1], harness.Request{Method: "DELETE", Path: "/api/v1/api-keys/" + key.ID, Token: a.Token, Address: a.Address}, http.StatusNoContent)
-	revoked := harness.Request{Path: "/api/v1/auth/verify", Key: key.Secret, Address: a.Address}
+	revoked := harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Key: key.Secret, Address: a.Address}
 	c.End(syscall.SIGTERM, 2)
 	fsmtest.ForgetRevocation(c.T, filepath.Join(c.Dir, "node2"), key.ID)
 	c.StartProgram(t, before, 2)

@@ -22,7 +22,7 @@ func TestUpgrade_DuringAnIssuersOutage_Long(t *testing.T) {
 	c := harness.StartCluster(t, harness.Options{Binary: before, Dir: t.TempDir(), Variables: harness.Wide})
 	control := harness.Control{Cluster: c, T: t}
 	c.ApplySettings(t, fmt.Sprintf("[[auth.issuers]]\nissuer = %q\naudience = %q\nrefresh_interval = \"1s\"\n", i.Name, issuertest.Audience))
-	request := harness.Request{Path: "/api/v1/auth/verify", Token: i.Token(nil)}
+	request := harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Token: i.Token(nil)}
 	harness.Everywhere(t, c, request, http.StatusOK)
 
 	i.Down.Store(true)

@@ -33,7 +33,7 @@ func younger(at time.Time, retentionMillis int64) bool {
 func wantKeys(t *testing.T, c *harness.Cluster, status int, keys ...string) {
 	t.Helper()
 	for _, key := range keys {
-		harness.Must(t, c.URLs[0], harness.Request{Path: "/api/v1/auth/verify", Key: key, Address: harness.NewAddress()}, status)
+		harness.Must(t, c.URLs[0], harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Key: key, Address: harness.NewAddress()}, status)
 	}
 }
 
@@ -44,7 +44,7 @@ func (d *level8Data) check(t *testing.T, c *harness.Cluster) {
 	wantKeys(t, c, http.StatusUnauthorized, d.LeakedKey, d.EndedKey)
 	wantLimit := func(r harness.Request, want string) {
 		t.Helper()
-		r.Path, r.Address = "/api/v1/auth/verify", harness.NewAddress()
+		r.Path, r.Address = "/api/v1/auth/verify?anonymous=deny", harness.NewAddress()
 		if got := harness.Must(t, c.URLs[0], r, http.StatusOK).Header.Get("X-RateLimit-Limit"); got != want {
 			t.Errorf("%v: limit %q, want %s", r.Header, got, want)
 		}
@@ -55,7 +55,7 @@ func (d *level8Data) check(t *testing.T, c *harness.Cluster) {
 			"Authorization": credential, "X-Forwarded-Method": "GET", "X-Forwarded-Host": "eu.files.example", "X-Forwarded-Uri": "/files/a",
 		}}, "88")
 	}
-	harness.Must(t, c.URLs[0], harness.Request{Path: "/api/v1/auth/verify", Key: d.ChatKey, Address: "2001:db8:131e::1"}, http.StatusForbidden)
+	harness.Must(t, c.URLs[0], harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Key: d.ChatKey, Address: "2001:db8:131e::1"}, http.StatusForbidden)
 	if time.Since(d.At) < 365*24*time.Hour { // usage is kept for 400 days
 		day := d.At.Format(time.DateOnly)
 		got := c.Operate(t, 1, "key", "usage", "--route", "chat", "--policy", "tokens", "--since", day, "--csv")

@@ -44,7 +44,7 @@ func TestUpgrade_Rolling_Long(t *testing.T) {
 	harness.Everywhere(t, c, harness.Request{Path: "/api/v1/triggers", Key: key.Secret, Address: a.Address}, http.StatusOK)
 	acme := newSubscriber(s.Control)
 	var made []string
-	spent := harness.Request{Path: "/api/v1/auth/verify", Address: harness.NewAddress()} // over the whole upgrade
+	spent := harness.Request{Path: "/api/v1/health", Address: harness.NewAddress()} // over the whole upgrade
 	admitted := 0
 	check := func(when string) {
 		t.Helper()

@@ -65,10 +65,10 @@ func openArchive(t *testing.T, release string) *harness.Cluster {
 	if got := res.Header.Get("X-RateLimit-Limit"); got != "77" {
 		t.Errorf("limit %q, want the 77 of the live settings", got)
 	}
-	harness.Must(t, c.URLs[0], harness.Request{Path: "/api/v1/auth/verify", Key: keys.Live, Address: harness.NewAddress()}, http.StatusOK)
+	harness.Must(t, c.URLs[0], harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Key: keys.Live, Address: harness.NewAddress()}, http.StatusOK)
 	wantKeyRefused(t, c.URLs[0], keys.Revoked)
 	if keys.Child != "" { // it was good then, and stays so
-		harness.Must(t, c.URLs[0], harness.Request{Path: "/api/v1/auth/verify", Key: keys.Child, Address: harness.NewAddress()}, http.StatusOK)
+		harness.Must(t, c.URLs[0], harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Key: keys.Child, Address: harness.NewAddress()}, http.StatusOK)
 	}
 	if keys.Sold != nil {
 		keys.Sold.check(t, c.URLs[0], token, 37)
@@ -76,7 +76,7 @@ func openArchive(t *testing.T, release string) *harness.Cluster {
 	othersWork := func() {
 		t.Helper()
 		for _, key := range keys.Others {
-			harness.Must(t, c.URLs[0], harness.Request{Path: "/api/v1/auth/verify", Key: key, Address: harness.NewAddress()}, http.StatusOK)
+			harness.Must(t, c.URLs[0], harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Key: key, Address: harness.NewAddress()}, http.StatusOK)
 		}
 		if keys.Level6 != nil {
 			keys.Level6.check(t, c)
@@ -148,7 +148,7 @@ func openArchive(t *testing.T, release string) *harness.Cluster {
 	wantKeyRefused(t, c.URLs[0], keys.Live)
 	c.Operate(t, 1, "restore", filepath.Join(c.Dir, "state.backup"), "--force", "--yes-replace", c.Status(t, 1).ClusterID)
 	c.WaitReadyz(t, 1, harness.ReadyWithin)
-	harness.Must(t, c.URLs[0], harness.Request{Path: "/api/v1/auth/verify", Key: keys.Live, Address: harness.NewAddress()}, http.StatusOK)
+	harness.Must(t, c.URLs[0], harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Key: keys.Live, Address: harness.NewAddress()}, http.StatusOK)
 	othersWork()
 	undo()
 	return c
@@ -159,7 +159,7 @@ func openArchive(t *testing.T, release string) *harness.Cluster {
 func wantKeyRefused(t *testing.T, base, key string) {
 	t.Helper()
 	for end := time.Now().Add(harness.GiveUpAfter); ; {
-		got, err := harness.Send(base, harness.Request{Path: "/api/v1/auth/verify", Key: key, Address: harness.NewAddress()})
+		got, err := harness.Send(base, harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Key: key, Address: harness.NewAddress()})
 		if err == nil && got.Status == http.StatusUnauthorized {
 			return
 		}
@@ -220,10 +220,10 @@ var grace = harness.Account{Username: "grace", Password: "seven lamps by the tid
 func (d *level6Data) check(t *testing.T, c *harness.Cluster) {
 	t.Helper()
 	url := c.URLs[0]
-	harness.Must(t, url, harness.Request{Path: "/api/v1/auth/verify", Key: d.DefaultKey, Address: harness.NewAddress()}, http.StatusOK)
+	harness.Must(t, url, harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Key: d.DefaultKey, Address: harness.NewAddress()}, http.StatusOK)
 	wantKeyRefused(t, url, d.EndedKey)
 	for _, blocked := range []string{"192.0.2.7", "2001:db8:bad::1"} {
-		harness.Must(t, url, harness.Request{Path: "/api/v1/auth/verify", Key: d.DefaultKey, Address: blocked}, http.StatusForbidden)
+		harness.Must(t, url, harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Key: d.DefaultKey, Address: blocked}, http.StatusForbidden)
 	}
 	user := grace
 	user.Address = harness.NewAddress()
