@@ -156,7 +156,7 @@ func TestClaims(t *testing.T) {
 	s.Claims.Plan, s.Headers = "https://a.example/app.plan", map[string]string{"x-groups": "groups"}
 	f := open(t, "", s)
 	for want, change := range map[string]m{
-		"alice||a b not%20admin 1 c|[]|":  {"scope": " a  b", "scp": []any{"b", "not admin", 1}, "permissions": []string{"c"}},
+		"alice||a b not%20admin 1|[]|":    {"scope": " a  b", "scp": []any{"b", "not admin", 1}, "permissions": []string{"c"}},
 		"9007199254740993|7||[]|":         {"scp": nil, "sub": 9007199254740993, "org_id": 7, "exp": 4e9 + 0.5},
 		"zoë<|||[]|a,b%2Cadmin,c%0A,true": {"scp": nil, "sub": "zoë<", "org_id": []string{"a", "b"}, "groups": []any{"a", "b,admin", "c\n", true}},
 		"alice|||[nested]|":               {"scp": nil, "https://a.example/app": m{"plan": "nested"}},

@@ -15,7 +15,13 @@ const OmittedBecause = "the issuer has left it out (_claim_names or hasgroups), 
 func Omits(t *Token, name string) bool { return slices.Contains(t.omitted, name) }
 
 func (t *Token) readOmitted(claims object) {
-	names, _ := claims.get("_claim_names").values()
+	var names []string
+	if sources := claims.get("_claim_names"); sources != "" {
+		members, _ := readObject(nil, string(sources))
+		for _, m := range members {
+			names = append(names, m.name)
+		}
+	}
 	if flag, _ := claims.get("hasgroups").scalar(); flag == "true" {
 		names = append(names, "groups")
 	}

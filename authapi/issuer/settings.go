@@ -59,7 +59,7 @@ type Claims struct {
 	Machine      string   // names the caller if the token names no person; "": such a token is refused
 	Audience     string   // "": aud
 	Organization string   // "": none
-	Scopes       []string // empty: scope, scp and permissions
+	Scopes       []string // empty: scope and scp
 	Plan         string   // "": none
 	Owner        string   // "": none
 }
@@ -72,13 +72,16 @@ type Introspection struct {
 	AssumeAccessToken           bool          // the issuer calls only access tokens active, so token_type is not required
 }
 
+// defaultScopeClaims say what the user has allowed a client. The claim permissions has all rights of the user, whichever client asks.
+var defaultScopeClaims = []string{"scope", "scp"}
+
 func (s Settings) withDefaults() Settings {
 	s.Audience, s.Algorithms, s.Claims.Scopes = slices.Clone(s.Audience), slices.Clone(s.Algorithms), slices.Clone(s.Claims.Scopes)
 	if len(s.Algorithms) == 0 {
 		s.Algorithms = Algorithms()
 	}
 	if len(s.Claims.Scopes) == 0 {
-		s.Claims.Scopes = []string{"scope", "scp", "permissions"}
+		s.Claims.Scopes = defaultScopeClaims
 	}
 	s.Claims.User, s.Claims.Audience = cmp.Or(s.Claims.User, "sub"), cmp.Or(s.Claims.Audience, "aud")
 	s.Require = maps.Clone(s.Require)

@@ -34,6 +34,8 @@ type Token struct {
 	ExpiresAt       int64    // Unix milliseconds; 0 for an opaque token without exp
 	ValidTo         int64    // until when the result may be cached, in Unix milliseconds, exclusive
 	LeftOut         []string // says which claims could not be used in full, and why
+	// UnreadPermissions means that the token has the claim permissions, and that the issuer's entry names no claims for scopes.
+	UnreadPermissions bool
 
 	headers []web.HeaderPair
 	hash    [32]byte

@@ -2,6 +2,7 @@ package issuer
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -9,17 +10,20 @@ import (
 )
 
 // values returns what a claim lists: the elements of an array, the names of an object, or the claim itself. Zitadel writes roles
-// as an object, and Keycloak writes organizations so. A name whose value is false or null does not count.
-// complete is false if a part of the claim cannot be read, such as an object within an array.
+// as an object, and Keycloak writes organizations so. A name counts only if its value is true, an object or a list with entries.
+// complete is false if a part of the claim cannot be read, such as an object within an array, or a name with a text or a number.
 func (v value) values() (list []string, complete bool) {
 	if strings.HasPrefix(string(v), "{") {
-		o, ok := readObject(nil, string(v))
+		o, complete := readObject(nil, string(v))
 		for _, m := range o {
-			if !m.value.absent() && m.value != "false" {
+			switch {
+			case m.value == "true", m.value[0] == '{', m.value.hasEntries():
 				list = append(list, m.name)
+			case m.value != "false" && !m.value.absent() && m.value[0] != '[':
+				complete = false // the object is a record such as {"id":"acme"}, whose names are the same for everybody
 			}
 		}
-		return list, ok
+		return list, complete
 	}
 	complete = true
 	for item := range v.items {
@@ -32,11 +36,20 @@ func (v value) values() (list []string, complete bool) {
 	return list, complete
 }
 
+// hasEntries reports whether v is a list that is not empty.
+func (v value) hasEntries() bool {
+	return v[0] == '[' && strings.Trim(string(v), "[] \t\r\n") != ""
+}
+
+// unreadable says why values has left out a part of a claim.
+var unreadable = fmt.Sprintf("has nested values, a name with a text or a number, a repeated name or more than %d names; "+
+	"to read one field of an object, add a dot and the field's name", maxMembers)
+
 // valuesOf returns the values of the claim with this name, and notes if some are left out.
 func (t *Token) valuesOf(name string, claim value) []string {
 	list, complete := claim.values()
 	if !complete {
-		t.leaveOut(name, fmt.Sprintf("has nested values, a repeated name or more than %d names", maxMembers))
+		t.leaveOut(name, unreadable)
 	}
 	return list
 }
@@ -48,7 +61,9 @@ func (t *Token) leaveOut(claim, why string) {
 // onlyValue returns the value of a claim that has exactly one. Otherwise it returns "".
 func (t *Token) onlyValue(claims object, name string) string {
 	switch list, complete := claims.find(name).values(); {
-	case len(list) > 1, !complete:
+	case !complete:
+		t.leaveOut(name, "must have a single value, but "+unreadable)
+	case len(list) > 1:
 		t.leaveOut(name, "must have a single value")
 	case len(list) == 1:
 		return strings.Clone(list[0])
@@ -76,6 +91,10 @@ func (t *Token) readScopes(claims object) {
 				scopes, seen[scope] = append(scopes, scope), true
 			}
 		}
+	}
+	if slices.Equal(t.entry.Claims.Scopes, defaultScopeClaims) && !claims.get("permissions").absent() {
+		t.UnreadPermissions = true
+		t.leaveOut("permissions", "gives no scopes, because claims.scopes does not name it")
 	}
 	if len(scopes) > 0 {
 		t.ScopeText = strings.Clone(strings.Join(scopes, " "))

@@ -164,7 +164,7 @@ func (i *Issuer) Claims(change M) M {
 	claims := M{"iss": i.Name, "sub": "alice", "aud": Audience, "iat": now, "exp": now + 3600, "email": "alice@example.com"}
 	return changed(changed(claims, map[string]M{
 		Auth0: {
-			"aud": []string{Audience, i.Name + "userinfo"}, "azp": rand.Text(), "scope": "openid profile", "permissions": scopes,
+			"aud": []string{Audience, i.Name + "userinfo"}, "azp": rand.Text(), "scope": "openid profile events:read limits:check", "permissions": scopes,
 			"org_id": "acme", "https://example.com/plan": "gold",
 		},
 		Keycloak: {
