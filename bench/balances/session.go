@@ -72,9 +72,6 @@ func (s *session) prepare(ctx context.Context) (err error) {
 	}
 	s.Organization = s.fixture.Organization
 	if s.fixture.AsOperator() {
-		if err := s.fixture.MakeSeller(ctx); err != nil {
-			return err
-		}
 		if err := s.fixture.Operate(ctx, "/v1/organizations/"+s.Organization+"/plan", object{"plan": plan}, nil); err != nil {
 			return fmt.Errorf("set the plan, which needs the settings in docs/operate/bench.md: %w", err)
 		}

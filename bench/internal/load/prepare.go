@@ -118,13 +118,6 @@ func (p *preparer) makeKeys(ctx context.Context, want needs) error {
 			return err
 		}
 	}
-	// Only a seller has room for the keys that a manager creates. Under scopes.self_service, only a seller can grant a route's
-	// scopes, and only its keys do not share the quotas by owner.
-	if (want.manager || want.route) && f.AsOperator() {
-		if err := f.MakeSeller(ctx); err != nil {
-			return err
-		}
-	}
 	if want.manager || !f.AsOperator() {
 		if err := f.NewManager(ctx, spec); err != nil {
 			return err
