@@ -45,6 +45,7 @@ func build(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
+	set.UseBarriers(cfg.Barriers)
 	set.UseIssuers(cfg.Issuers)
 	set.UseSelfService(cfg.SelfServiceScopes)
 	set.CompareSites(cfg.NoPreflights)

@@ -14,6 +14,7 @@ import (
 	"sluice/authapi/explain"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/usage"
 	"sluice/limiter"
 )
@@ -96,6 +97,8 @@ type Config struct {
 	APIHosts []string
 	// ScopeResources are the resources that scopes may name, besides Sluice's own.
 	ScopeResources []string
+	// Barriers keep out the requests that the findings in these settings would let in.
+	Barriers []route.Barrier
 	// SelfServiceScopes are the only scopes that organizations which are not sellers have at rules and checks. Each such organization
 	// then also counts as one owner. If it is nil, every organization has every scope, and chooses the owners of its keys.
 	SelfServiceScopes *[]string

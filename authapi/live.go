@@ -6,12 +6,14 @@ import (
 	"sluice/authapi/account/oauth"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 )
 
 // LiveConfig is the part of a Config that may change while the Server runs: see Server.SetLive.
 type LiveConfig struct {
 	Limit          LimitConfig // except DebugHeader, which cannot change
 	Routes         []Route
+	Barriers       []route.Barrier // as in Config
 	ScopeResources []string
 	RedirectURIs   []string // as in OAuthConfig
 	Issuers        []Issuer
@@ -25,7 +27,7 @@ type LiveConfig struct {
 // Live returns the part of c that may change.
 func (c Config) Live() LiveConfig {
 	return LiveConfig{
-		Limit: c.Limit, Routes: c.Routes, ScopeResources: c.ScopeResources, RedirectURIs: c.OAuth.RedirectURIs, Issuers: c.Issuers,
+		Limit: c.Limit, Routes: c.Routes, Barriers: c.Barriers, ScopeResources: c.ScopeResources, RedirectURIs: c.OAuth.RedirectURIs, Issuers: c.Issuers,
 		RegistrationClosed: &c.Auth.RegistrationClosed, SelfServiceScopes: c.SelfServiceScopes, IssuerHistory: c.IssuerHistory,
 	}
 }
@@ -87,6 +89,7 @@ func buildLive(cfg LiveConfig, last *policy.Set) (*policy.Set, oauth.Redirects, 
 	if err != nil {
 		return nil, nil, err
 	}
+	set.UseBarriers(cfg.Barriers)
 	set.UseIssuers(cfg.Issuers)
 	set.UseSelfService(cfg.SelfServiceScopes)
 	return set, redirects, nil

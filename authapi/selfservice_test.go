@@ -67,9 +67,12 @@ func openShop(t *testing.T, list *[]string, change func(*authapi.Config)) *shop 
 		c.SelfServiceScopes, c.Auth.ForwardedMetadata = list, []string{"tier"}
 		c.Limit.Plans = map[string]limiter.Rule{"pro": apitest.Rule(1e6)}
 		for name, scopes := range map[string][]string{"admin": {"admin:write"}, "notes": {"notes:read"}, "own": {"tokens:read"}, "app": nil} {
+			rule := authapi.RouteRule{Methods: []string{"*"}, Scopes: scopes}
+			if name == "app" { // every account passes
+				rule.Plans = []string{authapi.PlanNone, "pro"}
+			}
 			c.Routes = append(c.Routes, authapi.Route{
-				Name: name, PathPrefix: "/" + name, Upstream: up.URL, WebSocket: true, Timeout: apitest.ServerTimeout,
-				Rules: []authapi.RouteRule{{Methods: []string{"*"}, Scopes: scopes}},
+				Name: name, PathPrefix: "/" + name, Upstream: up.URL, WebSocket: true, Timeout: apitest.ServerTimeout, Rules: []authapi.RouteRule{rule},
 			})
 		}
 		if change != nil {
@@ -306,7 +309,7 @@ func TestSelfService_ExplainsItself(t *testing.T) {
 	wantText(t, s.Send("GET", "/admin", s.staff.Token, nil).Body, "members and keys of a seller", "sign in to that organization", "scopes.self_service")
 	s.Want(s.Send("GET", "/admin", apitest.SecretOf(key), nil), 403, "insufficient_scope")
 	team := s.Team(p)
-	inTeam, _ := s.SpeaksFor(s.LoginFor(p, team), team)
+	inTeam, _ := s.signIn(p, team)
 	if got := s.Send("GET", "/admin", inTeam, nil).Body; !strings.Contains(got, "scopes.self_service") || strings.Contains(got, "sign in to") {
 		t.Errorf("a session that has chosen its organization: got %s, want the cause without the advice to sign in", got)
 	}

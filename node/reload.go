@@ -89,10 +89,8 @@ func (n *Node) awaitingStart(running, next Config) []string {
 
 // takeOver applies a loaded configuration. Steps that can fail come first. If the last of them fails, the keys are restored.
 func (n *Node) takeOver(next Config) error {
-	err := n.settings.CheckReload(next)
-	if err != nil {
-		return err
-	}
+	n.settings.CheckReload(next)
+	var err error
 	var tokens []privilege.Token
 	if n.admin != nil {
 		if tokens, err = next.Admin.ReadTokens(); err != nil {

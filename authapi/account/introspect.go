@@ -273,7 +273,7 @@ func (s *Service) introspectForeign(c *edge.Call, token, org string) (*introspec
 		return nil, err
 	}
 	t := cred.Principal.Foreign
-	if !c.Settings.TokenValidAt(t, nil) { // the caller names no route
+	if !c.Settings.TokenValidAt(t, nil) || c.Settings.BarrierWithoutRoute(t) != nil { // the caller names no route
 		return nil, nil
 	}
 	return &introspection{

@@ -53,7 +53,11 @@ func hotRequests(tb testing.TB, change func(*authapi.Config)) map[string]*apites
 		k.CreatedBy, k.Owner, k.Inherits, k.RateLimit, k.RateWindow = maker, "a", state.SharesLimit, 1e11, 30
 	})
 	described := "X-Forwarded-Method: GET\r\nX-Forwarded-Uri: /api/v1/events?x=1\r\nX-Forwarded-Host: api.example\r\nX-Forwarded-For: 2001:db8::1, 127.0.0.1\r\n"
-	handler := srv.Handler()
+	handler, token := srv.Handler(), apitest.SignedIn(tb, srv, cluster)
+	if cfg.SelfServiceScopes != nil { // the organizations are then no sellers, and need a plan at a check without scopes
+		e.PutOrganization("org_1", "pro")
+		e.PutOrganization("org_ann", "pro")
+	}
 	return map[string]*apitest.Hot{
 		"key":               apitest.NewHot(tb, handler, "GET /api/v1/auth/verify?anonymous=deny HTTP/1.1\r\nHost: a\r\nX-API-Key: "+key+"\r\n\r\n"),
 		"capped key":        apitest.NewHot(tb, handler, "GET /api/v1/auth/verify?anonymous=deny HTTP/1.1\r\nHost: a\r\nX-API-Key: "+capped+"\r\n\r\n"),
@@ -64,7 +68,7 @@ func hotRequests(tb testing.TB, change func(*authapi.Config)) map[string]*apites
 		"marked":            apitest.NewHot(tb, handler, "GET /api/v1/auth/verify?described=1 HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer "+key+"\r\n"+described+"\r\n"),
 		"plain, with query": apitest.NewHot(tb, handler, "GET /api/v1/auth/verify?described=0&anonymous=deny&Other_Name=1 HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer "+key+"\r\n\r\n"),
 		"described by one":  apitest.NewHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\n"+described+"\r\n"),
-		"jwt":               apitest.NewHot(tb, handler, "GET /api/v1/auth/verify?anonymous=deny HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer "+apitest.SignedIn(tb, srv, cluster)+"\r\n\r\n"),
+		"jwt":               apitest.NewHot(tb, handler, "GET /api/v1/auth/verify?anonymous=deny HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer "+token+"\r\n\r\n"),
 	}
 }
 

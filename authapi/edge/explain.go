@@ -87,14 +87,15 @@ func (e *Edge) CheckCredential(text string) (CredentialReport, error) {
 	who := caller{set, p, cred}
 	for _, matched := range set.Routes() {
 		matched.EachRule(func(methods []string, rule *route.Rule) {
-			err := cmp.Or(who.checkAudience(matched, rule), who.meets(rule))
+			need := set.Requirement(matched, []byte(methods[0]))
+			err := cmp.Or(who.checkAudience(matched, rule), who.meets(need.Rule))
 			r := RuleReport{Route: matched.Name, Methods: slices.Clone(methods), Allowed: err == nil}
 			if errors.As(err, &bad) {
 				r.Reason = bad.Detail
 				if p.Foreign != nil && bad.Status == http.StatusForbidden {
 					r.Reason += foundValues(p.Foreign, rule)
 				}
-			} else if matched.Requirement(nil).Access.Networks != nil {
+			} else if need.Access.Networks != nil {
 				r.Reason = "only from the route's allowed_networks"
 			}
 			report.Rules = append(report.Rules, r)

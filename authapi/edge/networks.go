@@ -15,6 +15,9 @@ import (
 // No response shows the list.
 
 func errNetwork(detail string, allowed *route.Networks) *web.Problem {
+	if allowed.Finding != "" {
+		detail += ": " + allowed.Finding
+	}
 	return web.NewProblem(http.StatusForbidden, "network_not_allowed", detail).CausedBy(allowed.Setting)
 }
 

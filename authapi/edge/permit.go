@@ -3,6 +3,7 @@ package edge
 import (
 	"errors"
 	"net/http"
+	"slices"
 
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
@@ -84,6 +85,9 @@ func (c caller) meets(r *route.Rule) error {
 		if r.Anonymous {
 			return nil
 		}
+		if i := slices.IndexFunc(r.Barriers, (*route.Barrier).RefusesVisitors); i >= 0 {
+			return stoppedBy(r.Barriers[i], web.NoCredential())
+		}
 		return web.NoCredential()
 	}
 	holder := c.holder()
@@ -101,8 +105,29 @@ func (c caller) meets(r *route.Rule) error {
 		return web.NewProblem(http.StatusForbidden, "forbidden", "only a test key can make this request").CausedBy(r.Setting)
 	case policy.NeedsScope:
 		return c.explainMissing(r.Scopes[i], web.MissingScope(r.Text).CausedBy(r.Setting))
+	case policy.NeedsAdmission:
+		return notAdmitted().CausedBy(r.Setting)
+	case policy.NeedsCure:
+		return stoppedBy(r.Barriers[i], barred())
 	}
 	return nil
+}
+
+// notAdmitted returns the 403 for an organization that is not a seller and has no plan, at a rule without scopes.
+func notAdmitted() *web.Problem {
+	return web.NewProblem(http.StatusForbidden, "forbidden", "this request needs an organization that has a plan, or is a seller. "+
+		"If you are a member of one, sign in to it with its organization_id. The operator can run `sluice org set-plan`, "+
+		`or admit every account with "none" in the rule's plans`)
+}
+
+func barred() *web.Problem {
+	return web.NewProblem(http.StatusForbidden, "forbidden", "the credential cannot make this request")
+}
+
+// stoppedBy returns p with the finding of the barrier that has caused it.
+func stoppedBy(b *route.Barrier, p *web.Problem) *web.Problem {
+	p.Detail += ": " + b.Finding
+	return p.CausedBy(b.Setting)
 }
 
 // holder returns what rules ask about the caller. An anonymous caller has nothing.
@@ -110,7 +135,7 @@ func (c caller) holder() policy.Holder {
 	p := c.principal
 	h := policy.Holder{Scopes: p.Scopes, Test: p.IsTest(), SelfService: p.SelfService, Token: p.Foreign}
 	if c.credential != nil {
-		h.Role, h.Plan = c.credential.Role, c.credential.Payer.Plan()
+		h.Role, h.Plan, h.Payer = c.credential.Role, c.credential.Payer.Plan(), &c.credential.Payer
 	}
 	return h
 }
@@ -126,8 +151,11 @@ func (c caller) unlisted(scope string) bool {
 	return c.principal.SelfService && !c.settings.Lists(scope)
 }
 
-// explainMissing returns p, the refusal for a missing scope. If scopes.self_service is a cause, the result says so.
+// explainMissing returns p, the refusal for a missing scope. If a setting is a cause, the result says so.
 func (c caller) explainMissing(scope string, p *web.Problem) *web.Problem {
+	if t := c.principal.Foreign; t != nil && t.UnreadPermissions {
+		p.Detail += "; the token's permissions claim gives scopes only if the issuer's claims.scopes names it"
+	}
 	if !c.unlisted(scope) || c.settings.ForeignScope(scope) {
 		return p
 	}

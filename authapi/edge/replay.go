@@ -147,7 +147,7 @@ func (c *Call) recordedNeed(r *requestlog.Record) (n route.Requirement, ok bool)
 		// The record lacks the site. The host had equal routes, or the record would be incomplete.
 		return d.Need(c.Settings, nil, c.Header, t.Via == requestlog.ViaForwardAuth && cfg.RoutesDefaultAllow, cfg.NoPreflights), true
 	case named != nil:
-		n = named.Requirement(t.Method)
+		n = c.Settings.Requirement(named, t.Method)
 		if n.Rule == nil {
 			n.Bad = errNoRoute(named)
 		}

@@ -36,6 +36,7 @@ func (c *Call) checkAudience() error {
 }
 
 // checkAudience returns the 401 for a token whose issuer or audience is not taken at a route and its rule. Both may be nil.
+// Without a route, a barrier's 403 comes here too, because there is no rule to meet.
 func (c caller) checkAudience(at *route.CompiledRoute, rule *route.Rule) error {
 	t := c.principal.Foreign
 	switch {
@@ -46,6 +47,8 @@ func (c caller) checkAudience(at *route.CompiledRoute, rule *route.Rule) error {
 			return wrongAudience(t, "without a route", c.settings.RoutesSetting(t))
 		}
 		return wrongAudience(t, "at this route", c.settings.RoutesSetting(t))
+	case at == nil && c.settings.BarrierWithoutRoute(t) != nil:
+		return stoppedBy(c.settings.BarrierWithoutRoute(t), barred())
 	case rule == nil:
 		return nil
 	}

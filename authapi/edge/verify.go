@@ -116,8 +116,12 @@ func (c *Call) permitDescribed(query *checkOptions) error {
 	if query.needsCredential && c.Principal.Method == credential.MethodAnonymous {
 		return web.NoCredential()
 	}
-	if n.Rule != nil {
-		if err := c.caller().permitRule(n.Rule); err != nil {
+	rule := n.Rule
+	if rule == nil && query.scoped == nil { // a query's scope stands in only for a missing rule, because it must never open a route
+		rule = route.OpenRule
+	}
+	if rule != nil {
+		if err := c.caller().permitRule(rule); err != nil {
 			return err
 		}
 	}

@@ -350,7 +350,9 @@ func rowsCover(t *testing.T, seed uint64) {
 		invalid = c.Kind == "other_token" || (invalid && c.Kind != "visitor")
 		// A request that leads nowhere, or has an invalid token, stays what it was.
 		staysRefused := outcomes[0].Status != 0 && outcomes[1].Status != 0 && ((routes[0] == nil && routes[1] == nil) || invalid || unrouted)
-		if spent(outcomes[0]) == spent(outcomes[1]) || staysRefused {
+		_, hadPlan := before.Limits.Plans[c.Credential.Plan]
+		impossible := !c.Credential.Seller && c.Credential.Plan != "" && !hadPlan // an organization can get only a plan that exists
+		if spent(outcomes[0]) == spent(outcomes[1]) || staysRefused || (impossible && outcomes[0].Status == http.StatusForbidden) {
 			continue
 		}
 		changed++

@@ -282,6 +282,10 @@ func (c *comparison) identify(r *edge.SampleRequest, v *version, who *caller) {
 		found, known := v.entries[id]
 		if !known {
 			found.entry, found.err = credential.SampleEntry(v.set, v.Auth, v.issuers, c.credentialOf(who), edge.SampleTime)
+			// Nobody had a new plan before. Its limits are compared with those that an admitted organization would have had.
+			if found.err == nil && c.isNewPlan(who.traits[byPlan]) {
+				found.entry.Payer.AssumeAdmitted()
+			}
 			v.entries[id] = found
 		}
 		r.Credential, r.Failure = found.entry, found.err

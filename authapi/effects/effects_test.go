@@ -57,12 +57,14 @@ const (
 	open     = "auth.registration = 'open'\n"
 	upstream = "upstream = 'http://app'\n"
 	anybody  = "rules = [{ methods = ['*'] }]\n"
-	public   = "rules = [{ methods = ['*'], anonymous = true }]\n"
-	post     = "rules = [{ methods = ['POST'] }]\n"
-	app      = "[[routes]]\nname = 'app'\npath = '/'\n" + upstream + anybody
-	credits  = "[[limits.policies]]\nname = 'credits'\nalgorithm = 'balance'\nby = ['owner']\n"
-	tokens   = credits + "routes = ['r']\ncost_default = 4000\ncost_per_event = 2\n"
-	ci       = "[[auth.issuers]]\nissuer = 'https://ci.example'\naudience = 'api'\n"
+	// everyAccount is like anybody, but takes the organizations without a plan too.
+	everyAccount = "rules = [{ methods = ['*'], plans = ['none'] }]\n"
+	public       = "rules = [{ methods = ['*'], anonymous = true }]\n"
+	post         = "rules = [{ methods = ['POST'] }]\n"
+	app          = "[[routes]]\nname = 'app'\npath = '/'\n" + upstream + anybody
+	credits      = "[[limits.policies]]\nname = 'credits'\nalgorithm = 'balance'\nby = ['owner']\n"
+	tokens       = credits + "routes = ['r']\ncost_default = 4000\ncost_per_event = 2\n"
+	ci           = "[[auth.issuers]]\nissuer = 'https://ci.example'\naudience = 'api'\n"
 )
 
 // child returns the route r below app.
@@ -162,14 +164,14 @@ func TestCompare_MistakesShow(t *testing.T) {
 			want: []string{"opens LETS IN: r (/admin) | who, ordinary accounts: now existing ones get in (was: refused"},
 		},
 		"a scope locks out signed-in customers": {
-			before: app + child("/projects", ""), after: app + child("/projects", scoped("projects:read")),
+			before: app + child("/projects", everyAccount), after: app + child("/projects", scoped("projects:read")),
 			want: []string{"closes REFUSES some: r (/projects) | who, ordinary accounts: now refused, because scopes.self_service lacks the scope"},
 		},
 		"a limit by key skips sessions": {
 			before: app + child("/export", ""), after: app + child("/export", "") + limit("'key'", 3, "1m", "routes = ['r']"),
 			want: []string{
-				"closes tighter: r (/export) | limit, p, for keys: now 3 requests a minute for each key",
-				"still leaves out: r (/export) | limit, p, for signed-in users: NOT counted",
+				"closes tighter: r (/export) | limit, p, for your own keys: now 3 requests a minute for each key",
+				"still leaves out: r (/export) | limit, p, for your signed-in staff: NOT counted",
 			},
 		},
 		"a webhook refuses its sender's token": {
@@ -234,8 +236,19 @@ func TestCompare_MistakesShow(t *testing.T) {
 			before: orders, after: orders + route("bulk", "/orders/bulk", upstream+scoped("orders:read")),
 			want: []string{"opens LETS SOME IN…methods other than GET at bulk…now a credential with the scope orders:read (was: a credential with the scope orders:write)"},
 		},
-		"registration opens":  {before: app, after: open + app, want: []string{"opens LETS IN…now ANYBODY WHO REGISTERS gets in"}},
-		"registration closes": {before: open + app, after: app, want: []string{"closes REFUSES some…now existing ones get in (was: ANYBODY WHO REGISTERS gets in)"}},
+		"registration opens": {
+			before: app + child("/a", everyAccount), after: open + app + child("/a", everyAccount),
+			want: []string{"opens LETS IN: r (/a)…now ANYBODY WHO REGISTERS gets in"}, absent: "app (/)",
+		},
+		"registration closes": {
+			before: open + app + child("/a", everyAccount), after: app + child("/a", everyAccount),
+			want: []string{"closes REFUSES some…now existing ones get in (was: ANYBODY WHO REGISTERS gets in)"},
+		},
+		"a rule admits every account": {
+			before: open + app + child("/a", ""), after: open + app + child("/a", everyAccount),
+			want: []string{"opens LETS IN: r (/a) | who, ordinary accounts: now ANYBODY WHO REGISTERS gets in (was: refused)"},
+		},
+		"a new plan lets nobody in yet": {before: app, after: "plans.pro.limit = 600\n" + app, absent: "LETS IN"},
 		"a seller's customers share a limit": {
 			before: app, after: app + limit("'organization'", 50, "1m", ""), want: []string{"closes tighter…all its customers SHARE"},
 		},
@@ -337,7 +350,7 @@ func TestCompare_CallersThatDoNotPay(t *testing.T) {
 	tiers := app + limit("'owner'", 1000, "month", "plan_limits.pro = 9000")
 	volume := app + limit("'owner'", 1000, "month", "plans = ['pro']")
 	run(t, map[string]change{
-		"test keys":  {before: sold, after: sold + "environments = ['live']", want: []string{"opens COSTS LESS…for keys in the test environment: now NOTHING"}},
+		"test keys":  {before: sold, after: sold + "environments = ['live']", want: []string{"opens COSTS LESS…keys in the test environment: now NOTHING"}},
 		"methods":    {before: sold, after: sold + "methods = ['POST']", want: []string{"opens COSTS LESS: methods other than POST at app (/)…now NOTHING"}},
 		"a new plan": {before: plans + volume, after: "plans.trial.limit = 100\n" + plans + volume, want: []string{"opens FREE for some…with the plan trial): NOTHING, while others spend p"}},
 		"an issuer": {
@@ -353,7 +366,7 @@ func TestCompare_CallersThatDoNotPay(t *testing.T) {
 		},
 		"a listed plan":  {before: plans + tiers, after: "plans.team.limit = 100\n" + plans + tiers + "plan_limits.team = 5", absent: "no value"},
 		"a renamed plan": {before: plans + tiers, after: "plans.top = { limit = 100, original_name = 'pro' }\n" + strings.Replace(tiers, ".pro", ".top", 1), absent: "|"},
-		"a new quota":    {before: plans + app, after: plans + volume, want: []string{"still leaves out…keys without an owner: NOT counted"}},
+		"a new quota":    {before: plans + app, after: plans + volume, want: []string{"still leaves out…keys without an owner…: NOT counted"}},
 	})
 }
 
@@ -400,7 +413,7 @@ func TestCompare_Who(t *testing.T) {
 			want: []string{"closes REFUSES some: r (/a) | who, roles of signed-in users: now all but viewer (was: all)"},
 		},
 		"strangers pass a new guard": {
-			before: open + own + app + child("/a", ""), after: open + own + app + child("/a", scoped("a:read")),
+			before: open + own + app + child("/a", everyAccount), after: open + own + app + child("/a", scoped("a:read")),
 			want: []string{"still REFUSES some: r (/a) | who, ordinary accounts: ANYBODY WHO REGISTERS gets in"},
 		},
 		"alternatives": {

@@ -182,11 +182,11 @@ func accountsFact(a admitted, v *version, rule *route.Rule) fact {
 	lacksScope := func(who *caller, result *cell) bool {
 		return who.kind.ofAccount() && result.refusedWith("insufficient_scope")
 	}
-	switch {
-	case slices.ContainsFunc(f.pairs, func(p *pair) bool { return p.caller.isStranger() }) && !v.Auth.RegistrationClosed:
-		f.value = "ANYBODY WHO REGISTERS gets in"
+	switch strangers := slices.ContainsFunc(f.pairs, func(p *pair) bool { return p.caller.isStranger() }); {
+	case strangers:
+		f.value = either(v.Auth.RegistrationClosed, "existing ones get in", "ANYBODY WHO REGISTERS gets in")
 	case f.pairs != nil:
-		f.value, f.usual = either(v.Auth.RegistrationClosed, "existing ones get in", "some get in"), len(rule.Scopes) == 0 // a scope looks like a guard
+		f.value, f.usual = "those with a plan get in", len(rule.Scopes) == 0 // a scope looks like a guard
 	case a.where(lacksScope) != nil && slices.ContainsFunc(rule.Scopes, unlisted):
 		f.value = "refused, because scopes.self_service lacks the scope"
 	default:

@@ -151,9 +151,23 @@ func (c *comparison) name(yes, no callerSet) (n naming) {
 		classes []class
 	}
 	var conditions []alike
-	for _, who := range append(groups[len(groups)-1].members, class{kind: otherService}) {
+	// Often only the ordinary accounts with a plan get in. They come last, so that they can share the condition of the other callers.
+	lacksPlan := func(who [traits]string) bool { return who[byPlan] == "" }
+	planned := func(who class) bool { return who.kind.ofAccount() && !slices.ContainsFunc(yes.ofClass(who), lacksPlan) }
+	classes := slices.Concat(groups[len(groups)-1].members, []class{{kind: otherService}})
+	slices.SortStableFunc(classes, func(a, b class) int { return either(planned(a), 1, 0) - either(planned(b), 1, 0) })
+	for _, who := range classes {
 		members := yes.ofClass(who)
 		if members == nil {
+			continue
+		}
+		fitting := slices.IndexFunc(conditions, func(cond alike) bool {
+			outside := func(member [traits]string) bool { return !cond.has(member) }
+			return planned(who) && !slices.ContainsFunc(members, outside) && !slices.ContainsFunc(opposed[who], cond.has)
+		})
+		if fitting >= 0 {
+			n.callers = append(n.callers, c.expand(who, &conditions[fitting].box)...)
+			conditions[fitting].classes = append(conditions[fitting].classes, who)
 			continue
 		}
 		for _, b := range boxes(members, opposed[who]) {

@@ -21,7 +21,7 @@ func TestCompare_NoOpeningIsDropped(t *testing.T) {
 		"viewers may write, and registration is open": {before: open + all + guarded("docs:write"), after: open + all + guarded("docs:read"), want: []string{viewers}},
 		"any credential implies the rest":             {before: guarded("hr:use"), after: app + child("/docs", ""), want: []string{"now any credential"}, absent: "who, "},
 		"every account passes a new guard": {
-			before: all + app, after: all + guarded("orders:refund"), want: []string{"still REFUSES some…ordinary accounts: existing ones get in"},
+			before: all + app, after: all + guarded("orders:refund"), want: []string{"opens LETS IN…ordinary accounts: now existing ones get in (was: refused)"},
 		},
 		"a route moves to a path without one": {
 			before: route("r", "/a", upstream+anybody), after: route("r", "/b", upstream+anybody),
@@ -97,8 +97,8 @@ func TestCompare_Trials(t *testing.T) {
 	shadow := func(n int) string { return limit("'key'", n, "1m", "shadow = true") }
 	run(t, map[string]change{
 		"it counts some": {before: app, after: app + shadow(3), absent: "nobody", want: []string{
-			"changes trial, not enforced: app (/) | limit, p, for keys: now 3 requests a minute for each key",
-			"changes trial, not enforced: app (/) | limit, p, for signed-in users: NOT counted",
+			"changes trial, not enforced: app (/) | limit, p, for your own keys: now 3 requests a minute for each key",
+			"changes trial, not enforced: app (/) | limit, p, for your signed-in staff: NOT counted",
 		}},
 		"it counts nobody": {before: site, after: site + shadow(3), want: []string{"changes trial, not enforced | limit, p: NOBODY"}},
 		"it would refuse":  {before: app, after: app + shadow(0), want: []string{"changes trial, not enforced: app (/) | who: now only a signed-in user"}, absent: "closes"},

@@ -214,7 +214,7 @@ func (s *Service) usableMemberships(userID string) []state.Membership {
 	return memberships
 }
 
-// getsIn reports whether a member's session passes a route that needs a credential. Without routes, it passes checks without a scope.
+// getsIn reports whether a member's session passes a route that needs a credential. Without routes, that is a check without a scope.
 func (s *Service) getsIn(set *policy.Set, m state.Membership) bool {
 	org, err := s.state.Organization(m.OrganizationID)
 	if err != nil || org == nil || org.DisabledAt != 0 {
@@ -222,21 +222,21 @@ func (s *Service) getsIn(set *policy.Set, m state.Membership) bool {
 	}
 	payer := set.MemberPayer(m.UserID, org)
 	member := &policy.Holder{Plan: payer.Plan(), Role: m.Role, SelfService: payer.IsSelfService()}
-	return len(set.Routes()) == 0 || guardedRoutesOf(set, member) != nil
+	if len(set.Routes()) == 0 {
+		unmet, _ := policy.Unmet(set, member, route.OpenRule)
+		return unmet == policy.NeedsNothing
+	}
+	return guardedRoutesOf(set, member) != nil
 }
 
 // returnWarning says so if a member of a disabled organization could get in again through a new one.
 func (s *Service) returnWarning(org string, members []state.Membership) []string {
 	set := s.settings.Live()
-	passes := "every check that asks for no scope"
-	if len(set.Routes()) > 0 {
-		newcomer := &policy.Holder{Plan: policy.PlanNone, Role: state.RoleOwner, SelfService: set.IsSelfService(nil)}
-		routes := guardedRoutesOf(set, newcomer)
-		if routes == nil {
-			return nil
-		}
-		passes = policy.NameRoutes(routes, consequence.MostRoutes)
+	routes := guardedRoutesOf(set, &policy.Holder{Plan: policy.PlanNone, Role: state.RoleOwner, SelfService: true})
+	if routes == nil {
+		return nil
 	}
+	passes := policy.NameRoutes(routes, consequence.MostRoutes)
 	var cures []string
 	if slices.ContainsFunc(members, s.canCreateOrganization) {
 		cures = append(cures, "run `sluice user disable` for each member")

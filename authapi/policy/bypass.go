@@ -32,7 +32,7 @@ func (set *Set) Bypasses() iter.Seq[Bypass] {
 		s := newBypassSearch(set)
 		var pair [2]*route.CompiledRoute
 		var found []Bypass // for that pair
-		for reach := range set.matcher.Reaches(s.payment) {
+		for reach := range set.matcher.Reaches(s.payment, func(_, _ *route.CompiledRoute) bool { return false }) {
 			if next := [2]*route.CompiledRoute{reach.Route, reach.Guarded}; next != pair {
 				pair, found = next, found[:0]
 			}
@@ -49,17 +49,12 @@ func (set *Set) Bypasses() iter.Seq[Bypass] {
 
 type bypassSearch struct {
 	// callers are the kinds of callers that rules and policies can tell apart. A set of them is a big.Int with a bit for each.
-	callers []callerKind
+	callers []route.Caller
 	methods []string // the usual ones, and one that no setting names
 	routes  []tolls  // by slot
 	// admitted caches the callers that a rule admits.
 	admitted map[*route.Rule]*big.Int
 	scratch  big.Int
-}
-
-type callerKind struct {
-	layer, environment, plan string
-	owned                    bool
 }
 
 // sellingPolicy is an enforced quota or balance.
@@ -86,14 +81,14 @@ type toll struct {
 
 func newBypassSearch(set *Set) *bypassSearch {
 	s := &bypassSearch{admitted: map[*route.Rule]*big.Int{}, routes: make([]tolls, len(set.Routes())+1)}
-	s.callers = []callerKind{{layer: policyAnonymous, environment: state.EnvLive}}
+	s.callers = []route.Caller{{Layer: policyAnonymous, Environment: state.EnvLive}}
 	for _, plan := range append(set.Plans(), "") {
-		s.callers = append(s.callers, callerKind{policyUser, state.EnvLive, plan, false})
+		s.callers = append(s.callers, route.Caller{Layer: policyUser, Environment: state.EnvLive, Plan: plan})
 		if set.selfService != nil { // the sessions of such an organization have an owner
-			s.callers = append(s.callers, callerKind{policyUser, state.EnvLive, plan, true})
+			s.callers = append(s.callers, route.Caller{Layer: policyUser, Environment: state.EnvLive, Plan: plan, Owned: true})
 		}
 		for _, environment := range []string{state.EnvLive, state.EnvTest} {
-			s.callers = append(s.callers, callerKind{policyAPIKey, environment, plan, false}, callerKind{policyAPIKey, environment, plan, true})
+			s.callers = append(s.callers, route.Caller{Layer: policyAPIKey, Environment: environment, Plan: plan}, route.Caller{Layer: policyAPIKey, Environment: environment, Plan: plan, Owned: true})
 		}
 	}
 	for _, p := range set.policies.configured {
@@ -129,11 +124,11 @@ func (s *bypassSearch) addPolicy(limit *Limit, routes []*route.CompiledRoute) {
 			continue
 		}
 		if p.callers == nil { // they are the same at all its routes
-			p.callers = s.callersWith(func(c callerKind) bool {
-				if c.layer == policyUser && c.owned {
-					return p.countsOwnedSession(c.plan, r)
+			p.callers = s.callersWith(func(c route.Caller) bool {
+				if c.Layer == policyUser && c.Owned {
+					return p.countsOwnedSession(c.Plan, r)
 				}
-				return p.counts(c.layer, c.environment, c.plan, r) && (c.owned || p.IsBalance() || !slices.Contains(p.by, ByOwner))
+				return p.counts(c.Layer, c.Environment, c.Plan, r) && (c.Owned || p.IsBalance() || !slices.Contains(p.by, ByOwner))
 			})
 		}
 		if p.callers.Sign() != 0 {
@@ -142,7 +137,7 @@ func (s *bypassSearch) addPolicy(limit *Limit, routes []*route.CompiledRoute) {
 	}
 }
 
-func (s *bypassSearch) callersWith(has func(callerKind) bool) *big.Int {
+func (s *bypassSearch) callersWith(has func(route.Caller) bool) *big.Int {
 	callers := new(big.Int)
 	for i, c := range s.callers {
 		if has(c) {
@@ -163,39 +158,77 @@ func (s *bypassSearch) payment(r *route.CompiledRoute) string {
 	return strings.Join(names, " ")
 }
 
+// otherMethod returns the method that stands for all those that no setting names.
+func (s *bypassSearch) otherMethod() string { return s.methods[len(s.methods)-1] }
+
+// methodTerms are the rules and tolls of some methods at both routes of a way. own is nil if the route refuses the methods.
+type methodTerms struct {
+	own, wanted         *route.Rule
+	ownToll, wantedToll *toll
+}
+
+// methodGroup has the methods with the same terms.
+type methodGroup struct {
+	terms   methodTerms
+	methods []string
+}
+
+// byTerms groups all methods by their terms on a way.
+func (s *bypassSearch) byTerms(reach *route.Reach) (groups []*methodGroup) {
+	termsOf := func(method string) methodTerms {
+		own, wanted := reach.Rules([]byte(method))
+		return methodTerms{own, wanted, s.toll(reach.Route, method), s.toll(reach.Guarded, method)}
+	}
+	at, guarded := &s.routes[reach.Route.Slot()], &s.routes[reach.Guarded.Slot()]
+	if !at.differs && !guarded.differs {
+		return []*methodGroup{{termsOf(s.methods[0]), s.methods}}
+	}
+	for _, method := range slices.Concat(s.methods, at.methods, guarded.methods) {
+		terms := termsOf(method)
+		i := slices.IndexFunc(groups, func(g *methodGroup) bool { return g.terms == terms })
+		if i < 0 {
+			i, groups = len(groups), append(groups, &methodGroup{terms: terms})
+		}
+		groups[i].methods = append(groups[i].methods, method)
+	}
+	return groups
+}
+
+// lack is what the requests on a way need not meet.
+type lack struct {
+	kinds []route.Guard
+	// policy is a quota or a balance that they do not spend, and unpaid are the callers who gain by that. It is nil if all pay.
+	policy string
+	unpaid *big.Int
+}
+
+func (s *bypassSearch) lacking(reach *route.Reach, t *methodTerms) (l lack) {
+	if t.own == nil {
+		return l
+	}
+	l.policy, l.unpaid = s.unpaid(reach, t.own, t.wanted, t.ownToll, t.wantedToll)
+	for _, kind := range route.Guards {
+		unpaid, outside := kind == route.GuardPayment && l.policy != "", kind == route.GuardNetworks && reach.LacksNetworks()
+		if unpaid || outside || reach.Lacks(kind, t.own, t.wanted) {
+			l.kinds = append(l.kinds, kind)
+		}
+	}
+	return l
+}
+
 // appendBypasses appends a Bypass for each kind of guard that a route lacks, unless found has one of that kind.
 func (s *bypassSearch) appendBypasses(found []Bypass, reach *route.Reach) []Bypass {
-	type terms struct {
-		own, wanted         *route.Rule
-		ownToll, wantedToll *toll
-	}
-	var last terms
-	at, guarded := &s.routes[reach.Route.Slot()], &s.routes[reach.Guarded.Slot()]
-	for _, methods := range [][]string{s.methods, at.methods, guarded.methods} {
-		for _, method := range methods {
-			own, wanted := reach.Rules([]byte(method))
-			if own == nil {
+	for _, g := range s.byTerms(reach) {
+		lacking := s.lacking(reach, &g.terms)
+		for _, kind := range lacking.kinds {
+			if slices.ContainsFunc(found, func(b Bypass) bool { return b.Guard == kind }) {
 				continue
 			}
-			now := terms{own, wanted, s.toll(reach.Route, method), s.toll(reach.Guarded, method)}
-			if now == last {
-				continue
+			b := Bypass{Reach: *reach, Guard: kind, Method: g.methods[0], Wanted: g.terms.wanted}
+			if kind == route.GuardPayment {
+				b.Policy = lacking.policy
 			}
-			for _, kind := range route.Guards {
-				var policy string
-				if kind == route.GuardPayment {
-					policy = s.unpaid(reach, own, wanted, now.ownToll, now.wantedToll)
-				}
-				lacksNetworks := kind == route.GuardNetworks && last.own == nil && reach.LacksNetworks()
-				lacks := policy != "" || lacksNetworks || reach.Lacks(kind, own, wanted)
-				if lacks && !slices.ContainsFunc(found, func(b Bypass) bool { return b.Guard == kind }) {
-					found = append(found, Bypass{*reach, kind, method, wanted, policy})
-				}
-			}
-			if !at.differs && !guarded.differs {
-				return found
-			}
-			last = now
+			found = append(found, b)
 		}
 	}
 	return found
@@ -237,15 +270,21 @@ func (p *sellingPolicy) chargesAt(r *route.CompiledRoute) bool {
 	return costs(prices.Untagged) || slices.ContainsFunc(prices.Tagged, costs)
 }
 
-// unpaid returns the name of a policy of the guarded route that the other route lacks, or "".
-func (s *bypassSearch) unpaid(reach *route.Reach, own, wanted *route.Rule, ownToll, wantedToll *toll) string {
+// unpaid returns the name of a policy of the guarded route that the other route lacks, and the callers who escape such policies.
+// It returns "" and nil if there is none.
+func (s *bypassSearch) unpaid(reach *route.Reach, own, wanted *route.Rule, ownToll, wantedToll *toll) (name string, callers *big.Int) {
 	if !charges(wanted, wantedToll) || reach.OpensOnPurpose(own) {
-		return ""
+		return "", nil
 	}
 	if own.Cost == 0 && reach.Decides(func(rule *route.Rule) bool { return rule.Cost == 0 }) {
-		return ""
+		return "", nil
 	}
-	lost := func(p *sellingPolicy) bool { return own.Cost == 0 || !slices.Contains(ownToll.policies, p) }
+	escaping := func(p *sellingPolicy) *big.Int {
+		if own.Cost == 0 || !slices.Contains(ownToll.policies, p) {
+			return p.callers
+		}
+		return new(big.Int)
+	}
 	if reach.Narrower {
 		// A policy that names a route further above was not chosen for this route.
 		chosen := func(name string) bool {
@@ -253,19 +292,21 @@ func (s *bypassSearch) unpaid(reach *route.Reach, own, wanted *route.Rule, ownTo
 			return name == reach.Route.Name || (name != reach.Guarded.Name && !slices.ContainsFunc(reach.Above, isAbove))
 		}
 		if own.Cost > 0 && slices.ContainsFunc(ownToll.named, chosen) {
-			return ""
+			return "", nil
 		}
 	} else {
 		free := s.scratch.And(s.admits(own), s.admits(wanted))
 		if own.Cost > 0 {
 			free.AndNot(free, &ownToll.callers)
 		}
-		lost = func(p *sellingPolicy) bool { return new(big.Int).And(free, p.callers).Sign() != 0 }
+		escaping = func(p *sellingPolicy) *big.Int { return new(big.Int).And(free, p.callers) }
 	}
-	if i := slices.IndexFunc(wantedToll.policies, lost); i >= 0 {
-		return wantedToll.policies[i].Name
+	for _, p := range wantedToll.policies {
+		if some := escaping(p); some.Sign() != 0 {
+			name, callers = cmp.Or(name, p.Name), new(big.Int).Or(cmp.Or(callers, some), some)
+		}
 	}
-	return ""
+	return name, callers
 }
 
 // charges reports whether a rule's requests must pay. If it is anonymous, callers can leave out their credential, unless a balance
@@ -278,11 +319,11 @@ func charges(rule *route.Rule, t *toll) bool {
 // admits returns the callers that a rule admits, if they have its scopes.
 func (s *bypassSearch) admits(rule *route.Rule) *big.Int {
 	if s.admitted[rule] == nil {
-		s.admitted[rule] = s.callersWith(func(c callerKind) bool {
-			if c.layer == policyAnonymous {
+		s.admitted[rule] = s.callersWith(func(c route.Caller) bool {
+			if c.Layer == policyAnonymous {
 				return rule.Anonymous
 			}
-			return rule.AdmitsPlan(cmp.Or(c.plan, PlanNone)) && rule.AdmitsEnvironment(c.environment)
+			return rule.AdmitsPlan(cmp.Or(c.Plan, PlanNone)) && rule.AdmitsEnvironment(c.Environment)
 		})
 	}
 	return s.admitted[rule]

@@ -22,7 +22,7 @@ import (
 // Names of the layers' policies. They are part of every bucket's identity and what RateLimit-Policy shows. The first
 // three are also what Policy.Layers names.
 const (
-	policyAnonymous = "anonymous"
+	policyAnonymous = route.VisitorsLayer
 	policyAPIKey    = "api_key"
 	policyUser      = "user"
 	policyDocuments = "documents"

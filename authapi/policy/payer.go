@@ -22,6 +22,7 @@ type Payer struct {
 	seller bool
 	// selfService means that the organization's id counts as the owner; see selfservice.go.
 	selfService bool
+	admitted    bool // see AssumeAdmitted
 	// shared means that several keys spend from the limit. self is then the key's id, and key that of the key that pays.
 	shared   bool
 	self     string
@@ -102,6 +103,9 @@ func (set *Set) joinOrganization(p *Payer, org *state.Organization) {
 
 // IsSelfService reports whether the credential belongs to a self-service organization.
 func (p *Payer) IsSelfService() bool { return p.selfService }
+
+// AssumeAdmitted lets a made-up caller pass rules without scopes, as if its organization had a plan.
+func (p *Payer) AssumeAdmitted() { p.admitted = true }
 
 // OfSeller reports whether the credential is known to belong to a seller.
 func (p *Payer) OfSeller() bool { return p.seller }

@@ -18,6 +18,7 @@ type Holder struct {
 	Token       *issuer.Token // nil unless the credential is from another issuer
 	Test        bool          // it is a test key, or a token of one
 	SelfService bool          // the result of [Payer.IsSelfService]
+	Payer       *Payer        // nil if it is not known
 }
 
 // Condition is a kind of thing that a rule needs.
@@ -30,9 +31,11 @@ const (
 	NeedsPlan
 	NeedsEnvironment
 	NeedsScope
+	NeedsAdmission // see [route.Rule.NeedsAdmission]
+	NeedsCure      // of the finding of a barrier
 )
 
-// Unmet returns the first condition of a rule that h does not meet. For claims and scopes, i is the index in the rule's list.
+// Unmet returns the first condition of a rule that h does not meet. For claims, scopes and barriers, i is the index in the rule's list.
 func Unmet(set *Set, h *Holder, r *route.Rule) (unmet Condition, i int) {
 	for i, require := range r.Require {
 		if !h.matches(require) {
@@ -52,6 +55,14 @@ func Unmet(set *Set, h *Holder, r *route.Rule) (unmet Condition, i int) {
 	for i, scope := range r.Scopes {
 		if !Grants(set, h, scope) {
 			return NeedsScope, i
+		}
+	}
+	if r.NeedsAdmission && h.SelfService && h.Plan == PlanNone && (h.Payer == nil || !h.Payer.admitted) {
+		return NeedsAdmission, 0
+	}
+	for i, b := range r.Barriers {
+		if set.stops(b, h) {
+			return NeedsCure, i
 		}
 	}
 	return NeedsNothing, 0

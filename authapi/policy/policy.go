@@ -68,6 +68,7 @@ type Set struct {
 	shadows   *shadowSet
 	advances  *runningAdvances // all Sets of a server share them
 	audiences []Audience
+	barriers  [][]*route.Barrier // by slot; nil if the settings have no finding
 	// plans are the plans' rules by name.
 	plans map[string]limiter.Rule
 }
@@ -132,6 +133,9 @@ func (set *Set) Match(q *route.Request) route.Requirement {
 	twoReadings := n.Rule != nil && n.Rule.Other != nil
 	if twoReadings && set.unclearPrice(&n) {
 		return route.Requirement{Bad: route.AmbiguousPath(q.Names)}
+	}
+	if set.barriers != nil {
+		set.raiseBarriers(&n, q.Path)
 	}
 	return n
 }

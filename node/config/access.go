@@ -79,7 +79,7 @@ func (c *Config) eachUnknownRoute(found func(key, name string)) {
 	}
 }
 
-// accessFindings names the routes that take more tokens, or fewer, than the settings seem to say.
+// accessFindings names the routes that take fewer tokens than the settings seem to say.
 func (c *Config) accessFindings() (found []Finding) {
 	if len(c.Auth.Issuers) == 0 {
 		return nil
@@ -92,68 +92,7 @@ func (c *Config) accessFindings() (found []Finding) {
 	if err != nil {
 		return found // Validate reports it
 	}
-	return slices.Concat(found, sharedRouteFindings(set), excludedIssuerFindings(set), c.ownKeyFindings(set))
-}
-
-// ownKeyFindings names the routes that look closed, because an issuer is bound to them and requires claims, and that take every API key.
-func (c *Config) ownKeyFindings(set *policy.Set) (found []Finding) {
-	takesEveryKey := func(rule routes.Rule) bool {
-		return !rule.Anonymous && rule.Require == nil && len(rule.Scopes)+len(rule.Plans) == 0
-	}
-	for _, e := range c.Auth.Issuers {
-		for _, r := range set.Routes() {
-			bound := func(a policy.Audience) bool { return a.Issuer == e.Issuer && slices.Contains(a.Routes, r.Name) }
-			if len(e.Require) > 0 && slices.ContainsFunc(set.Audiences(), bound) && slices.ContainsFunc(c.Routes[r.Index].Rules, takesEveryKey) {
-				found = append(found, finding.New(routes.Key(r.Index)+".rules",
-					fmt.Sprintf("the route %s takes only some tokens of %s, but also every API key and user of Sluice.", r.Name, logging.Quote(e.Issuer)),
-					fmt.Sprintf(`Write require = { iss = %q } in its rules. To keep the keys, write require = [{ iss = %[1]q }, { iss = "sluice" }].`, e.Issuer)))
-			}
-		}
-	}
-	return found
-}
-
-// sharedRouteFindings names the routes that take the tokens of several issuers or audiences, although no setting says so.
-func sharedRouteFindings(set *policy.Set) []Finding {
-	var names, issuers []string
-	for _, r := range set.Routes() {
-		r.EachRule(func(_ []string, rule *route.Rule) {
-			for _, name := range implicitIssuers(set, r, rule) {
-				names, issuers = append(names, r.Name), append(issuers, logging.Quote(name))
-			}
-		})
-	}
-	if names == nil {
-		return nil
-	}
-	list := func(texts []string) string {
-		return strings.Join(slices.Compact(slices.Sorted(slices.Values(texts))), ", ")
-	}
-	return []Finding{finding.New("auth.issuers", fmt.Sprintf("these routes take the tokens of several issuers or audiences alike: %s.", list(names)),
-		fmt.Sprintf("Give their rules a require with iss and aud, or set routes for each audience of %s; "+
-			`["*"] means all routes (docs/identify/issuers.md#several-issuers)`, list(issuers)))}
-}
-
-// implicitIssuers returns the issuers with an audience that passes a rule beside other audiences, only because no setting keeps it out.
-func implicitIssuers(set *policy.Set, r *route.CompiledRoute, rule *route.Rule) (issuers []string) {
-	passing := slices.DeleteFunc(slices.Clone(set.Audiences()), func(a policy.Audience) bool { return !a.CanPass(r, rule) })
-	if rule.Anonymous || len(passing) < 2 {
-		return nil
-	}
-	tables := slices.Concat(rule.Require...)
-	unnamed := map[string]int{}
-	for _, a := range passing {
-		namesAudience := func(t route.ClaimTable) bool { return t.Audience.Values != nil && t.Covers(a.Issuer, a.Name) }
-		if a.Routes != nil || slices.ContainsFunc(tables, namesAudience) {
-			continue
-		}
-		unnamed[a.Issuer]++
-		// A require names the issuer. That says enough, unless it leaves several audiences open.
-		if rule.Require == nil || unnamed[a.Issuer] > 1 {
-			issuers = append(issuers, a.Issuer)
-		}
-	}
-	return issuers
+	return append(found, excludedIssuerFindings(set)...)
 }
 
 // excludedIssuerFindings names the rules that require tokens which their issuer's routes keep out.

@@ -104,19 +104,10 @@ func TestAccess_Notes(t *testing.T) {
 		{staffIssuer + "[[routes]]\npath = '/a'\nrules = [{ methods = ['GET'], anonymous = true }]", ""},
 		{ciIssuer + onlyB + b + routeRequiring("a", "{ iss = 'https://ci.example' }"), `add "a" to that issuer's routes`},
 	} {
-		got := strings.Join(finding.Texts(mustOverlay(t, Default(), tt.text).Config.accessFindings()), "\n")
+		c := &mustOverlay(t, Default(), tt.text).Config
+		got := strings.Join(finding.Texts(append(c.leaks().found, c.accessFindings()...)), "\n")
 		if (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) {
 			t.Errorf("%s\ngot %q, want %q", tt.text, got, tt.want)
-		}
-	}
-}
-
-func TestAccess_RequireKeepsOutThoseWhoRegister(t *testing.T) {
-	t.Parallel()
-	for iss, want := range map[string]bool{"sluice": true, "https://ci.example": false} {
-		live := mustOverlay(t, Default(), ciIssuer+routeRequiring("a", fmt.Sprintf("{ iss = %q }", iss)))
-		if got := live.Config.openToAccounts() != nil; got != want {
-			t.Errorf("iss = %q is open to strangers: got %v, want %v", iss, got, want)
 		}
 	}
 }

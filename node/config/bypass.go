@@ -14,15 +14,11 @@ import (
 
 // This file describes the ways around a guard, which package policy finds.
 
-// bypassFindings names each route that leads to the paths of another without one kind of its guards.
-func (c *Config) bypassFindings() (found []Finding) {
-	set, err := c.Compile()
-	if err != nil {
-		return nil // Validate reports it
-	}
+// bypassLeaks names each route that leads to the paths of another without one kind of its guards.
+func (c *Config) bypassLeaks(set *policy.Set) (l leaks) {
 	for b := range set.Bypasses() {
 		through, guarded := b.Route.Name, b.Guarded.Name
-		found = append(found, Finding{
+		l.found = append(l.found, Finding{
 			Setting: routes.Key(b.Route.Index),
 			Cause:   b.Method + " " + b.Host + b.Path + " reaches your application through " + through + ", without " + guardText(&b) + ".",
 			Cure:    c.bypassCure(&b) + hostCure(&b) + " If " + bypassExcuse(b.Way) + ", write bypasses = [" + strconv.Quote(guarded) + "] in " + through + ".",
@@ -30,7 +26,10 @@ func (c *Config) bypassFindings() (found []Finding) {
 			Subject: "bypass " + strconv.Quote(through) + " " + strconv.Quote(guarded) + " " + string(b.Guard),
 		})
 	}
-	return found
+	if l.found != nil {
+		l.barriers = set.BypassBarriers()
+	}
+	return l
 }
 
 // guardText returns a text such as "the scopes of admin".

@@ -12,7 +12,7 @@ import (
 	"sluice/node/webhook"
 )
 
-// This file has the one list of checks. The start, a reload, `config check`, `settings diff` and `apply`, settings_file and the console
+// This file has the list of checks, but for those of leaks.go. The start, a reload, `config check`, `settings diff` and `apply`, settings_file and the console
 // all run it. A new check is a function, a line in the list, and a sample in cmd/sluice/internal/cli/checks_test.go.
 
 // Finding is something in valid settings that their author is unlikely to mean.
@@ -51,7 +51,6 @@ var checks = []check{
 	{"every user of this machine is an operator", inForce((*Config).operatorFindings)},
 	{"a route may surprise", inForce(func(c *Config) []Finding { return routes.Findings(c.Routes, c.APIHosts) })},
 	{"an empty list of credentials reads the default places", inForce(func(c *Config) []Finding { return routes.CredentialFindings(c.Routes) })},
-	{"a route leads around a guard", inForce((*Config).bypassFindings)},
 	{"forward-auth proxies must name their sites", inForce((*Config).siteFindings)},
 	{"a new route takes paths from another", compared((*Config).takeoverFindings)},
 	{"test keys pass other routes", compared((*Config).testKeyFindings)},
@@ -61,12 +60,10 @@ var checks = []check{
 	{"a host has no certificate", inForce((*Config).uncoveredHostFindings)},
 	{"strangers can get in", inForce((*Config).doorFindings)},
 	{"accounts have other scopes than it seems", inForce((*Config).selfServiceFindings)},
-	{"a route takes other tokens than it seems to", inForce((*Config).accessFindings)},
-	{"an issuer serves strangers too", inForce((*Config).sharedIssuerFindings)},
+	{"a route takes fewer tokens than it seems to", inForce((*Config).accessFindings)},
 	{"a pasted key cannot be used", inForce((*Config).pastedKeyFindings)},
 	{"allowed networks contain a proxy", inForce((*Config).proxyNetworkFindings)},
 	{"requests reach the node unprotected", inForce(ExposureFindings)},
-	{"a claim proves nothing", inForce((*Config).tokenFindings)},
 	{"users cannot verify their addresses", inForce((*Config).verificationFindings)},
 	{"new accounts are locked until they are verified", ofFile((*Config).impliedVerificationFindings)},
 	{"the credentials for mail look wrong", inForce(func(c *Config) []Finding { return c.Mail.findings() })},
@@ -96,7 +93,8 @@ var checks = []check{
 }
 
 // Check runs all checks whose inputs it has. It reads the files that the settings name.
-func Check(in Inputs) (found []Finding) {
+func Check(in Inputs) []Finding {
+	found := in.Live.Config.leaks().found
 	for _, c := range checks {
 		for _, f := range c.run(&in) {
 			f.Check = c.title
@@ -161,6 +159,9 @@ func CheckTitles() (titles []string) {
 	for _, c := range checks {
 		titles = append(titles, c.title)
 	}
+	for _, c := range leakChecks {
+		titles = append(titles, c.title)
+	}
 	return titles
 }
 
@@ -169,17 +170,13 @@ func inForce(run func(*Config) []Finding) func(*Inputs) []Finding {
 	return func(in *Inputs) []Finding { return run(&in.Live.Config) }
 }
 
-// once is like inForce, but a change has the findings only if the previous settings had none. A node does not log them again.
+// once is like inForce, but a change has the findings only if the previous settings had none.
 func once(run func(*Config) []Finding) func(*Inputs) []Finding {
 	return func(in *Inputs) []Finding {
 		if in.Before != nil && len(run(&in.Before.Config)) > 0 {
 			return nil
 		}
-		found := run(&in.Live.Config)
-		for i := range found {
-			found[i].Once, found[i].Subject = true, found[i].Setting
-		}
-		return found
+		return run(&in.Live.Config)
 	}
 }
 

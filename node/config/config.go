@@ -314,7 +314,7 @@ func (c *Config) API(in *Config) (authapi.Config, error) {
 
 		Limit: live.Limit, Routes: live.Routes, Issuers: live.Issuers, ScopeResources: live.ScopeResources, SelfServiceScopes: live.SelfServiceScopes,
 	}
-	api.Auth.RegistrationClosed = *live.RegistrationClosed
+	api.Auth.RegistrationClosed, api.Barriers = *live.RegistrationClosed, live.Barriers
 	c.HTTP.applyTo(&api)
 	return api, nil
 }
@@ -338,7 +338,7 @@ func (c *Config) APILive() (authapi.LiveConfig, error) {
 		resources = policy.FirstResources()
 	}
 	return authapi.LiveConfig{
-		Limit: limit, Routes: list, ScopeResources: resources, RedirectURIs: slices.Clone(c.OAuth.RedirectURIs),
+		Limit: limit, Routes: list, Barriers: c.leaks().barriers, ScopeResources: resources, RedirectURIs: slices.Clone(c.OAuth.RedirectURIs),
 		Issuers: issuers, RegistrationClosed: new(c.Auth.Registration == "closed"), SelfServiceScopes: new(c.Scopes.SelfService),
 	}, nil
 }

@@ -38,14 +38,9 @@ func (c *Config) SectionDigest(section string) string {
 			keyed = append(keyed, routes.Key(i))
 		}
 	}
-	return c.writtenDigest(section, keyed)
-}
-
-// writtenDigest returns a digest of what is written in a section, without the keys in except.
-func (c *Config) writtenDigest(section string, except []string) string {
 	digest, values := sha256.New(), tomlfile.Leaves(*c, section)
 	for _, key := range slices.Sorted(maps.Keys(values)) {
-		if !c.origins.Omitted(key) && !inSections(key, except) {
+		if !c.origins.Omitted(key) && !inSections(key, keyed) {
 			fmt.Fprintf(digest, "%s = %s\n", key, values[key])
 		}
 	}
@@ -59,11 +54,7 @@ func (in *Inputs) lostFieldFindings() (found []Finding) {
 	if c == nil {
 		return nil
 	}
-	add := func(setting, cause, cure string) {
-		f := finding.New(setting, cause, cure)
-		f.Once, f.Subject = true, cause // the loss may be intended
-		found = append(found, f)
-	}
+	add := func(setting, cause, cure string) { found = append(found, finding.New(setting, cause, cure)) }
 	for _, e := range c.Auth.Issuers {
 		unbound := func(next issuers.Entry) bool { return next.Issuer == e.Issuer && next.Routes == nil }
 		if e.Routes != nil && slices.ContainsFunc(live.Config.Auth.Issuers, unbound) {

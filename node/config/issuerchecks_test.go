@@ -8,7 +8,39 @@ import (
 	"sluice/node/internal/finding"
 )
 
-func TestSharedIssuers_WarnUnlessAClaimNamesTheAccount(t *testing.T) {
+// strangerFindings returns the findings of settings about issuers that serve strangers too.
+func strangerFindings(t *testing.T, text string) []Finding {
+	t.Helper()
+	c := &mustOverlay(t, Default(), text).Config
+	set, err := c.Compile()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c.sharedIssuerLeaks(set).found
+}
+
+func TestSharedIssuers_OnlyATenantOrAClusterCanBeAdmittedWhole(t *testing.T) {
+	t.Parallel()
+	const everybody = `require = { sub = "*" }`
+	for name, want := range map[string]struct{ accepted, suggested bool }{
+		"https://token.actions.githubusercontent.com":   {},
+		"https://gitlab.com":                            {},
+		"https://accounts.google.com":                   {accepted: true},
+		"https://login.microsoftonline.com/TENANT/v2.0": {true, true},
+		"https://kubernetes.default.svc.cluster.local":  {true, true},
+	} {
+		entry := fmt.Sprintf("[[auth.issuers]]\nissuer = %q\naudience = 'api'\n", name)
+		found := strangerFindings(t, entry)
+		if len(found) != 1 || !found[0].Refused || strings.Contains(found[0].Cure, everybody) != want.suggested {
+			t.Errorf("%s: got %+v, want an error, which suggests %s: %v", name, found, everybody, want.suggested)
+		}
+		if accepted := strangerFindings(t, entry+everybody) == nil; accepted != want.accepted {
+			t.Errorf("%s with %s is accepted: %v, want %v", name, everybody, accepted, want.accepted)
+		}
+	}
+}
+
+func TestSharedIssuers_AreRefusedUnlessAClaimNamesTheAccount(t *testing.T) {
 	t.Parallel()
 	type requires struct{ own, anybodys []string }
 	hosted := requires{[]string{"sub = 'system:serviceaccount:shop:*'"}, []string{"sub = 'system:serviceaccount:*'"}}
@@ -43,7 +75,7 @@ func TestSharedIssuers_WarnUnlessAClaimNamesTheAccount(t *testing.T) {
 				entry + "require = { " + claim + " }" + routeRequiring("deploy", ""),
 				entry + "routes = ['deploy']" + routeRequiring("deploy", fmt.Sprintf("{ iss = %q, %s }", name, claim)) + routeRequiring("app", ""),
 			} {
-				if got := mustOverlay(t, Default(), text).Config.sharedIssuerFindings(); len(got) != warnings {
+				if got := strangerFindings(t, text); len(got) != warnings {
 					t.Errorf("%s\ngot %q, want %d warnings", text, finding.Texts(got), warnings)
 				}
 			}
@@ -71,7 +103,7 @@ func TestSharedIssuers_NameWhereStrangersPass(t *testing.T) {
 		"routes = { api = ['a'], ci = ['b'] }" + routeRequiring("a", "{ iss = 'sluice' }") + routeRequiring("b", ours): "",
 		"routes = { api = ['a'] }" + routeRequiring("a", ours):                                                         "they pass in checks without a route",
 	} {
-		got := strings.Join(finding.Texts(mustOverlay(t, Default(), entry+text).Config.sharedIssuerFindings()), "\n")
+		got := strings.Join(finding.Texts(strangerFindings(t, entry+text)), "\n")
 		if !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("%s\ngot %q, want %q", text, got, want)
 		}

@@ -261,7 +261,7 @@ func (c *Config) apiLimits() (authapi.LimitConfig, error) {
 		policy := authapi.Policy{
 			Name: p.Name, Layers: slices.Clone(p.Layers), Routes: slices.Clone(p.Routes), Plans: slices.Clone(p.Plans), Shadow: p.Shadow,
 			Environments: append([]string(nil), p.Environments...), Hold: p.Hold, HoldPerKiB: p.HoldPerKiB, LowAt: p.LowAt,
-			Methods: slices.Clone(p.Methods), PlanLimits: maps.Clone(p.PlanLimits), Refund: slices.Clone(p.Refund), NotifyAt: slices.Clone(p.NotifyAt),
+			Methods: c.withMeantMethods(p.Methods), PlanLimits: maps.Clone(p.PlanLimits), Refund: slices.Clone(p.Refund), NotifyAt: slices.Clone(p.NotifyAt),
 			Charge: p.Charge, Prices: apiPrices(p.Prices),
 			Cost: authapi.CostSource{
 				Header: p.CostHeader, Fields: slices.Clone(p.CostFields), PerMillion: slices.Clone(p.CostPerMillion),

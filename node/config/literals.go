@@ -84,7 +84,7 @@ func (c *Config) eachLiteral(fn func(key string, kind literalKind, values ...str
 	}
 	for i, p := range c.Limits.Policies {
 		key := fmt.Sprintf("limits.policies[%d]", i)
-		fn(key+".methods", unlessStar(literalMethod), p.Methods...)
+		fn(key+".methods", c.literalMethod(p.Methods), p.Methods...)
 		fn(key+".by", literalName, p.By...)
 		fn(key+".cost_header", literalName, p.CostHeader)
 		fn(key+".cost_fields", literalFields, p.CostFields...)
@@ -116,7 +116,7 @@ func (c *Config) eachLiteral(fn func(key string, kind literalKind, values ...str
 		fn(key+".cors.headers", headers, r.CORS.Headers...)
 		fn(key+".cors.expose", headers, r.CORS.Expose...)
 		for j, rule := range r.Rules {
-			fn(fmt.Sprintf("%s.rules[%d].methods", key, j), unlessStar(literalMethod), rule.Methods...)
+			fn(fmt.Sprintf("%s.rules[%d].methods", key, j), c.literalMethod(rule.Methods), rule.Methods...)
 			fn(fmt.Sprintf("%s.rules[%d].scopes", key, j), unlessStar(literalScope), rule.Scopes...)
 			for _, table := range rule.RequireTables() {
 				require(fmt.Sprintf("%s.rules[%d].require", key, j), table)
@@ -195,12 +195,15 @@ var registeredMethods = strings.Fields(`GET HEAD POST PUT PATCH DELETE OPTIONS C
 	ACL BASELINE-CONTROL BIND CHECKIN CHECKOUT COPY LABEL LINK LOCK MERGE MKACTIVITY MKCALENDAR MKCOL MKREDIRECTREF MKWORKSPACE MOVE
 	ORDERPATCH PROPFIND PROPPATCH REBIND REPORT SEARCH UNBIND UNCHECKOUT UNLINK UNLOCK UPDATE UPDATEREDIRECTREF VERSION-CONTROL`)
 
-func literalMethod(value string) string {
-	if slices.Contains(registeredMethods, value) {
-		return ""
+// literalMethod returns the kind for the entries of a list. It leaves the near misses to [Config.methodLeaks].
+func (c *Config) literalMethod(list []string) literalKind {
+	return func(value string) string {
+		if value == "*" || slices.Contains(registeredMethods, value) || c.meantMethod(value, list) != "" {
+			return ""
+		}
+		return fmt.Sprintf(`is not a registered HTTP method, and matches only requests that send this very word; "*" stands for all methods%s`,
+			tomlfile.Suggest(value, registeredMethods))
 	}
-	return fmt.Sprintf(`is not a registered HTTP method, and matches only requests that send this very word; "*" stands for all methods%s`,
-		tomlfile.Suggest(value, registeredMethods))
 }
 
 var generatedOrganizationID = regexp.MustCompile(`^org_[0-7][0-9a-hjkmnp-tv-z]{25}$`)

@@ -2,24 +2,19 @@ package datadir
 
 const lastRunFile = "lastrun.json"
 
-// LastRun is what a node remembers of its configuration. With it, the node tells new mistakes from those that already run.
+// LastRun says under which rules the node has last run, so that `sluice config check` can preview an upgrade.
 type LastRun struct {
 	Version int `json:"version"`
 	// Edition is 0 if the node has run with the open defaults of 0.15.0 or earlier.
 	Edition int `json:"edition"`
-	// Settings is the version of the live settings that was in force.
-	Settings uint64 `json:"settings"`
-	// Sections has a digest of each live section that the node took from its own configuration.
-	Sections map[string]string `json:"sections"`
-	// Findings identifies the findings that would have been refused, and those that are logged once. It is sorted.
-	Findings []string `json:"findings"`
+	// Admission is false if the node has run 0.15.0 or earlier, under which every account passes a rule without scopes.
+	Admission bool `json:"admission"`
 }
 
-// LastRun returns what SetLastRun has stored. A missing or damaged file gives the zero value, with which nothing counts as new.
-// So does a node that has never been a member: it has served nothing, and may now have a copy of a member's file.
-func (d *Dir) LastRun() LastRun {
+// lastRun returns what RecordRun has stored. A missing or damaged file gives the zero value.
+func (d *Dir) lastRun() LastRun {
 	var r LastRun
-	if _, err := d.read(lastRunFile, &r); err != nil || d.isNew() {
+	if _, err := d.read(lastRunFile, &r); err != nil {
 		return LastRun{}
 	}
 	return r
@@ -32,9 +27,12 @@ func (d *Dir) isNew() bool {
 	return member == nil && memberErr == nil && rejoin == nil && rejoinErr == nil
 }
 
-// SetLastRun stores r. It outlasts a rejoin, because the node keeps its configuration.
-func (d *Dir) SetLastRun(r LastRun) error {
-	r.Version = 1
+// RecordRun notes that this release runs the node.
+func (d *Dir) RecordRun() error {
+	r := LastRun{Version: 1, Edition: 2027, Admission: true}
+	if d.lastRun() == r {
+		return nil
+	}
 	return d.write(lastRunFile, &r)
 }
 
@@ -55,5 +53,5 @@ func ReadHistory(path string) History {
 	if _, err := d.Membership(); err != nil {
 		return History{}
 	}
-	return History{New: d.isNew(), LastRun: d.LastRun(), Overridden: new(d.OverriddenConfig()), SecretsKey: d.secretsKey()}
+	return History{New: d.isNew(), LastRun: d.lastRun(), Overridden: new(d.OverriddenConfig()), SecretsKey: d.secretsKey()}
 }

@@ -28,7 +28,11 @@ var kubernetesIssuer = regexp.MustCompile(`^https://(kubernetes\.default(\.svc|/
 type Shared struct {
 	// Example is a claim that keeps the others out, as a require has it.
 	Example string
+	// Everybody says what the issuer belongs to, if an operator may well want to admit all of that. Otherwise it is "".
+	Everybody string
 
+	// public means that the audience belongs to nobody either, so that sub = "*" would admit the whole world.
+	public bool
 	name   *regexp.Regexp
 	claims map[string]*regexp.Regexp // those that can name an account, with the values that do
 }
@@ -36,7 +40,7 @@ type Shared struct {
 var sharedIssuers = []Shared{
 	{
 		// An issuer with a path belongs to one enterprise. job_workflow_ref is left out, because anybody can call a public workflow.
-		Example: `repository_owner_id = "…"`, name: regexp.MustCompile(`^https://token\.actions\.githubusercontent\.com/?$`),
+		Example: `repository_owner_id = "…"`, public: true, name: regexp.MustCompile(`^https://token\.actions\.githubusercontent\.com/?$`),
 		claims: map[string]*regexp.Regexp{
 			"repository_owner_id": wholeName, "repository_owner": wholeName, "repository_id": wholeName, "repository": inAccount,
 			"enterprise_id": wholeName, "enterprise": wholeName, "actor_id": wholeName, "actor": wholeName,
@@ -44,7 +48,7 @@ var sharedIssuers = []Shared{
 		},
 	},
 	{
-		Example: `namespace_id = "…"`, name: regexp.MustCompile(`^https://gitlab\.com/?$`),
+		Example: `namespace_id = "…"`, public: true, name: regexp.MustCompile(`^https://gitlab\.com/?$`),
 		claims: map[string]*regexp.Regexp{
 			"namespace_id": wholeName, "namespace_path": inAccount, "project_id": wholeName, "project_path": inAccount,
 			"job_namespace_id": wholeName, "job_namespace_path": inAccount, "job_project_id": wholeName, "job_project_path": inAccount,
@@ -67,7 +71,7 @@ var sharedIssuers = []Shared{
 	},
 	{
 		// Only an administrator assigns roles. tid is left out, because the issuer's name already fixes it.
-		Example: `azp = "…"`, name: regexp.MustCompile(`^https://(login\.microsoftonline\.com|sts\.windows\.net)/`),
+		Example: `azp = "…"`, Everybody: "tenant", name: regexp.MustCompile(`^https://(login\.microsoftonline\.com|sts\.windows\.net)/`),
 		claims: map[string]*regexp.Regexp{
 			"azp": wholeName, "appid": wholeName, "oid": wholeName, "sub": wholeName, "roles": anyValue,
 			"groups": wholeName, "wids": wholeName, "upn": wholeName, "email": wholeName, "preferred_username": wholeName,
@@ -75,7 +79,7 @@ var sharedIssuers = []Shared{
 	},
 	{
 		// Every namespace can have a service account of a given name.
-		Example: `sub = "system:serviceaccount:NAMESPACE:*"`, name: kubernetesIssuer,
+		Example: `sub = "system:serviceaccount:NAMESPACE:*"`, Everybody: "cluster", name: kubernetesIssuer,
 		claims: map[string]*regexp.Regexp{
 			"sub":                     regexp.MustCompile(`^system:serviceaccount:[^:]+:`),
 			"kubernetes.io.namespace": wholeName, "kubernetes.io.serviceaccount.uid": wholeName,
@@ -92,14 +96,11 @@ func SharedIssuer(name string) *Shared {
 }
 
 // NamesAccount reports whether a required claim keeps other accounts out. A token needs only one of the values, so each must do that.
+// Whoever writes sub = "*" admits everybody on purpose.
 func (s *Shared) NamesAccount(claim string, values []string) bool {
+	if claim == "sub" && slices.Equal(values, []string{"*"}) {
+		return !s.public
+	}
 	pattern := s.claims[claim]
 	return pattern != nil && !slices.ContainsFunc(values, func(value string) bool { return !pattern.MatchString(value) })
-}
-
-// AdmitsStrangers reports whether the issuer is known to serve others too, and the entry requires no claim.
-//
-// Deprecated: strangers may have a required claim too. The findings of config.Check take that into account.
-func (e *Entry) AdmitsStrangers() bool {
-	return len(e.Require) == 0 && SharedIssuer(e.Issuer) != nil
 }

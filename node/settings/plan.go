@@ -62,7 +62,7 @@ func (lv *Live) plan(c Change) (plan planned, err error) {
 	}
 	found, current := config.Check(in), config.Check(config.Inputs{Live: before, Own: &base})
 	if c.Restores == nil {
-		if err := config.RefuseChange(&next, found, current); err != nil {
+		if err := next.Config.Refuse(found); err != nil {
 			return plan, settingsProblem(err)
 		}
 	}

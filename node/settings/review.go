@@ -23,76 +23,47 @@ func (lv *Live) inputs() (config.Inputs, *runningSettings) {
 	return config.Inputs{Live: &running.live, Own: new(lv.base), Overridden: new(lv.overridden)}, running
 }
 
-// checkStart runs the checks for the first time. A start that is refused leaves no record, so the next one is refused too.
-func (lv *Live) checkStart() error {
-	in, running := lv.inputs()
-	found := config.Check(in)
-	if err := config.RefuseEdit(in, running.version, found, new(lv.data.LastRun())); err != nil {
-		return err
-	}
-	lv.accept(in, running, found)
-	return nil
-}
-
 // findings returns the findings of the settings in force. The caller must not change the result.
 func (lv *Live) findings() []config.Finding {
 	lv.review.mu.Lock()
 	defer lv.review.mu.Unlock()
 	if in, running := lv.inputs(); running != lv.review.of {
-		lv.accept(in, running, config.Check(in))
+		found := config.Check(in)
+		lv.logFindings(config.Without(found, lv.review.found))
+		lv.review.of, lv.review.found = running, found
 	}
 	return lv.review.found
 }
 
-// accept logs the new findings, and records all of them for the next start. The caller holds review.mu unless it is New.
-func (lv *Live) accept(in config.Inputs, running *runningSettings, found []config.Finding) {
-	lv.logFindings(config.Without(found, lv.review.found))
-	lv.review.of, lv.review.found = running, found
-	if running.problem != nil { // nothing runs
-		return
-	}
-	if err := lv.data.SetLastRun(config.RecordRun(in, running.version, found)); err != nil {
-		lv.log.Warn("cannot store the result of the checks", "component", "settings", "error", err)
-	}
-}
-
 func (lv *Live) logFindings(found []config.Finding) {
-	for _, f := range config.Abridged(config.ToLog(found, new(lv.data.LastRun()))) {
+	for _, f := range config.Abridged(found) {
 		lv.log.Warn(f.Check, "component", "settings", "setting", f.Setting, "problem", f.String())
 	}
 }
 
 // CheckFounding returns an error if a finding forbids the configuration with which this node is about to found a cluster.
 func (lv *Live) CheckFounding() error {
-	return config.RefuseFounding(new(lv.settingsBase()), lv.findings())
+	return new(lv.settingsBase()).Refuse(lv.findings())
 }
 
-// CheckReload runs the checks on the node's edited configuration. It returns an error if a start with it would be refused.
-func (lv *Live) CheckReload(next config.Config) error {
-	lv.findings() // the record must be up to date
+// CheckReload logs the findings of the node's edited configuration.
+func (lv *Live) CheckReload(next config.Config) {
 	in, running := lv.inputs()
-	in.Own = &next
-	version := running.newest.Version
 	live, err := next.WithStored(running.newest)
 	if err != nil {
 		lv.log.Warn("the newest settings do not go with the edited configuration", "component", "settings", "error", err,
 			"consequence", "after a restart, this node refuses all requests")
-		live, version = config.LiveSettings{Config: next}, 0
+		live = config.LiveSettings{Config: next}
 	}
-	in.Live = &live
-	found := config.Check(in)
-	if err := config.RefuseEdit(in, version, found, new(lv.data.LastRun())); err != nil {
-		return err
-	}
-	lv.logFindings(found)
-	return nil
+	in.Own, in.Live = &next, &live
+	lv.logFindings(config.Check(in))
 }
 
-// Tolerated returns a note for each finding that is accepted only because it is not new.
-func (lv *Live) Tolerated() (notes []string) {
+// Uncured returns a note for each finding in force for which new settings would be refused.
+func (lv *Live) Uncured() (notes []string) {
 	for _, f := range config.Abridged(lv.findings()) {
 		if f.Refused {
-			notes = append(notes, config.Tolerated(f))
+			notes = append(notes, "the settings have a finding, so the nodes refuse the requests that it would let in, and every apply that keeps it: "+f.String())
 		}
 	}
 	return notes

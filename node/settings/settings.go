@@ -95,7 +95,7 @@ type Live struct {
 	fileFailure atomic.Pointer[error] // see FileFailure
 }
 
-// New returns a Live that starts with the newest stored settings. It fails if an edit of the node's configuration is refused.
+// New returns a Live that starts with the newest stored settings.
 func New(c Config) (*Live, error) {
 	lv := &Live{
 		log: c.Log, fsm: c.FSM, limits: c.Limits, api: c.API, base: c.Node, data: c.Data, overridden: c.Data.OverriddenConfig(),
@@ -103,7 +103,8 @@ func New(c Config) (*Live, error) {
 	}
 	own := runningSettings{live: config.LiveSettings{Config: c.Node}}
 	lv.putInForce(own.next(c.Node, lv.Newest(), nil), true)
-	return lv, lv.checkStart()
+	lv.findings()
+	return lv, lv.data.RecordRun()
 }
 
 // Newest returns the newest stored version, or the zero value. It may differ from the version in force: see Version.

@@ -574,7 +574,7 @@ func VariableNames(root reflect.Type) []string {
 func Suggest(name string, known []string) string {
 	best, distance := "", len(name)/3+2
 	for _, k := range known {
-		if d := editDistance(name, k); d < distance {
+		if d := EditDistance(name, k); d < distance {
 			best, distance = k, d
 		}
 	}
@@ -587,8 +587,8 @@ func Suggest(name string, known []string) string {
 // maxSuggested bounds the work for a name that is longer than any there is.
 const maxSuggested = 100
 
-// editDistance counts the bytes to insert, delete or replace (Levenshtein).
-func editDistance(a, b string) int {
+// EditDistance counts the bytes to insert, delete or replace (Levenshtein).
+func EditDistance(a, b string) int {
 	if len(a) > maxSuggested || len(b) > maxSuggested {
 		return math.MaxInt
 	}

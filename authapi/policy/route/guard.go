@@ -101,6 +101,30 @@ func (r *Reach) Lacks(kind Guard, own, wanted *Rule) bool {
 	return !r.Decides(func(rule *Rule) bool { return rule.has(kind) && rule.implies(kind, own) && own.implies(kind, rule) })
 }
 
+// Guards returns some kinds of the guards of Guarded, for a [Barrier] with this finding. wanted is a result of [Reach.Rules].
+func (r *Reach) Guards(kinds []Guard, wanted *Rule, finding string) (*Rule, *Networks) {
+	rule := &Rule{Anonymous: true}
+	var networks *Networks
+	for _, kind := range kinds {
+		switch kind {
+		case GuardCredential:
+			rule.NeedsAdmission = wanted.NeedsAdmission
+		case GuardScopes:
+			rule.Scopes, rule.Require = wanted.Scopes, wanted.Require
+		case GuardPlans:
+			rule.plans = wanted.plans
+		case GuardEnvironments:
+			rule.environments = wanted.environments
+		case GuardNetworks:
+			networks = new(*r.Guarded.access.Networks)
+			networks.Finding = finding
+		case GuardPayment:
+		}
+		rule.Anonymous = rule.Anonymous && !wanted.has(kind)
+	}
+	return rule, networks
+}
+
 // has reports whether the rule has a kind of guard. An anonymous rule has none, because callers can leave out their credential.
 func (r *Rule) has(kind Guard) bool {
 	if r.Anonymous {

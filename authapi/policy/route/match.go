@@ -102,6 +102,9 @@ type Rule struct {
 	Cost      int64 // 0 if the rule is free
 	Never     bool  // nothing meets it
 	cookies   bool  // a session's cookie is a credential
+	// NeedsAdmission means that the rule needs a credential, and names neither scopes nor plans. Every account owns an organization, so
+	// such a rule takes only the organizations that an operator has admitted: sellers, and those with a plan.
+	NeedsAdmission bool
 	// plans are those that may pass, sorted. nil admits every plan; an empty list admits no plan.
 	plans []string
 	// environments are those that may pass, like plans.
@@ -114,6 +117,8 @@ type Rule struct {
 	OtherRoutes []*CompiledRoute
 	// Readings are the routes of all readings of the path, if Other is set. It lacks those that only a broken character leads to.
 	Readings []*CompiledRoute
+	// Barriers are those that stand in this request's way.
+	Barriers []*Barrier
 	// Setting is the rule as it was configured, for the requests that it refuses.
 	Setting web.Setting
 }
@@ -151,15 +156,7 @@ func NewMatcher(routes []Route) (*Matcher, error) {
 	if len(problems) == 0 {
 		problems = m.linkParents(routes)
 	}
-	slices.SortStableFunc(m.routes, func(a, b *CompiledRoute) int {
-		switch {
-		case a.before(b):
-			return -1
-		case b.before(a):
-			return 1
-		}
-		return 0
-	})
+	slices.SortStableFunc(m.routes, inOrderOfTrying)
 	for i := range m.routes {
 		m.routes[i].slot = i + 1
 		if len(problems) == 0 { // otherwise a parent may be missing
@@ -174,6 +171,16 @@ func NewMatcher(routes []Route) (*Matcher, error) {
 		}
 	}
 	return m, errors.Join(problems...)
+}
+
+func inOrderOfTrying(a, b *CompiledRoute) int {
+	switch {
+	case a.before(b):
+		return -1
+	case b.before(a):
+		return 1
+	}
+	return 0
 }
 
 // Routes returns the routes in the order in which they are tried. The caller must not change them.
@@ -225,6 +232,7 @@ func prepareRoute(r Route) (*CompiledRoute, error) {
 		if p.plans = slices.Sorted(slices.Values(rr.Plans)); p.plans != nil && p.Anonymous {
 			return nil, errors.New("a rule with plans cannot admit anonymous requests")
 		}
+		p.NeedsAdmission = !p.Anonymous && len(p.Scopes) == 0 && p.plans == nil
 		if err := CheckEnvironments(rr.Environments); err != nil {
 			return nil, err
 		}

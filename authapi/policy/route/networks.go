@@ -15,6 +15,7 @@ const MaxNetworks = 1000
 // Networks is [Route.AllowedNetworks], prepared. It is immutable. nil admits every address.
 type Networks struct {
 	Setting web.Setting // the list as it was configured
+	Finding string      // of the [Barrier] that has the list, or ""
 	list    []netip.Prefix
 	also    *Networks // of another reading of the path
 }
@@ -49,5 +50,7 @@ func (n *Networks) and(other *Networks) *Networks {
 	case n == nil:
 		return other
 	}
-	return &Networks{Setting: other.Setting, list: other.list, also: n}
+	both := *other
+	both.also = n
+	return &both
 }

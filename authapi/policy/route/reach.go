@@ -36,14 +36,18 @@ type Reach struct {
 	OfParent bool
 	// Above are the routes that cover all paths of Guarded.
 	Above []*CompiledRoute
+	// Paths returns the paths of Route that lead there.
+	Paths func() *Paths
 }
 
 // Reaches returns each way by which a route leads to the paths of one with other guards, unless it lists that in [Route.Bypasses]. If a
 // nearer route stands between two routes, it is compared with both in their place. A child that has only its parent's guards is
-// represented by the parent. payment returns a text that two routes have in common if their requests pay alike.
-func (m *Matcher) Reaches(payment func(*CompiledRoute) string) iter.Seq[Reach] {
+// represented by the parent. payment returns a text that two routes have in common if their requests pay alike. A route for which
+// evades is true does not take the place of the guarded one.
+func (m *Matcher) Reaches(payment func(*CompiledRoute) string, evades func(r, guarded *CompiledRoute) bool) iter.Seq[Reach] {
 	return func(yield func(Reach) bool) {
 		s := newSearch(m, payment)
+		s.evades = evades
 		for _, r := range s.routes {
 			if r.servesMetadata() {
 				continue
@@ -63,6 +67,7 @@ type search struct {
 	filler    segment   // a segment that no route has
 	otherHost []byte    // a host that no route names
 	buffer    []segment // of sample
+	evades    func(r, guarded *CompiledRoute) bool
 }
 
 // searched is a route with what the search knows about it.
@@ -171,7 +176,7 @@ func (r *CompiledRoute) SharesUpstream(other *CompiledRoute) bool {
 	})
 }
 
-// address returns the upstream's host and port in one spelling.
+// address returns the upstream's host and port in one spelling. One application often listens on all names of its own machine.
 func (u Upstream) address() string {
 	host, port, err := net.SplitHostPort(u.Host)
 	if err != nil {
@@ -180,7 +185,11 @@ func (u Upstream) address() string {
 			port = "443"
 		}
 	}
-	return net.JoinHostPort(strings.ToLower(strings.TrimSuffix(host, ".")), port)
+	host = strings.ToLower(strings.TrimSuffix(host, "."))
+	if ip := net.ParseIP(host); ip.IsLoopback() || ip.IsUnspecified() || strings.HasSuffix(host, ".localhost") {
+		host = "localhost"
+	}
+	return net.JoinHostPort(host, strings.TrimLeft(port, "0"))
 }
 
 // relate fills in how r lies to the other routes. It must have run for the routes that are tried after r.
@@ -315,7 +324,10 @@ func (s *search) reaches(r, g *searched, yield func(Reach) bool) bool {
 	for _, v := range appendViews(room[:0], r, g) {
 		fold := folds(r, g)
 		narrower := v.own.properlyWithin(v.guarded, fold)
-		if narrower && slices.ContainsFunc(r.above, func(nearer *searched) bool { return standsBetween(nearer, r, g, &v) }) {
+		between := func(m *searched) bool {
+			return standsBetween(m, r, g, &v) && !s.evades(m.CompiledRoute, g.CompiledRoute)
+		}
+		if narrower && slices.ContainsFunc(r.above, between) {
 			continue
 		}
 		path, ok := s.sample(v.own.intersect(v.guarded), func(path shape) *searched { return s.taker(r, g, &v, path) })
@@ -326,6 +338,7 @@ func (s *search) reaches(r, g *searched, yield func(Reach) bool) bool {
 			Route: r.CompiledRoute, Guarded: g.CompiledRoute, Way: wayOf(r, g, &v), Path: s.request(r, v.ownMount, path).path(),
 			Narrower: narrower, OfParent: s.nearestOwn(r.Parent) == g.CompiledRoute, Above: g.aboveRoutes,
 		}
+		reach.Paths = s.pathsOf(r, g, v)
 		if s.byHost {
 			reach.Host = string(r.sampleHost)
 		}
@@ -336,12 +349,40 @@ func (s *search) reaches(r, g *searched, yield func(Reach) bool) bool {
 	return true
 }
 
-// request returns the request to r for which the upstreams of m get a path. If m is nil, the path is a request already.
-func (s *search) request(r *searched, m *mount, path shape) shape {
-	if m == nil {
-		return path
+// pathsOf returns [Reach.Paths].
+func (s *search) pathsOf(r, g *searched, v view) func() *Paths {
+	return func() *Paths {
+		fold, common := folds(r, g), v.own.intersect(v.guarded)
+		var replaced []shape
+		for _, other := range g.replacements {
+			paths := other.shape
+			if v.guardedMount != nil {
+				paths = paths.replaceFront(g.strip, v.guardedMount.front)
+			}
+			if !v.otherApplication && s.replaces(other, r, g) && paths.overlaps(common, fold) {
+				replaced = append(replaced, r.requests(v.ownMount, common.intersect(paths)))
+			}
+		}
+		return newPaths(r.CompiledRoute, r.requests(v.ownMount, common), replaced, fold)
 	}
-	request := path.replaceFront(len(m.front), r.shape.segments[:r.strip])
+}
+
+// replaces reports whether r is compared with other, which is among the replacements of g, in place of g.
+func (s *search) replaces(other, r, g *searched) bool {
+	return other != r && !s.evades(other.CompiledRoute, g.CompiledRoute)
+}
+
+// requests returns the requests to r for which the upstreams of m get these paths. If m is nil, the paths are requests already.
+func (r *searched) requests(m *mount, paths shape) shape {
+	if m == nil {
+		return paths
+	}
+	return paths.replaceFront(len(m.front), r.shape.segments[:r.strip])
+}
+
+// request is requests for one path.
+func (s *search) request(r *searched, m *mount, path shape) shape {
+	request := r.requests(m, path)
 	s.fill(request.segments)
 	return request
 }
@@ -361,7 +402,7 @@ func (s *search) taker(r, g *searched, v *view, path shape) *searched {
 	// A narrower route can replace g at this path. Then r is compared with that one.
 	request = s.request(g, v.guardedMount, path)
 	for _, other := range g.replacements {
-		if other != r && request.within(other.shape, folds(g, other)) {
+		if request.within(other.shape, folds(g, other)) && s.replaces(other, r, g) {
 			return other
 		}
 	}

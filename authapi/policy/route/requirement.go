@@ -74,8 +74,9 @@ func (n *Requirement) Cookies() bool {
 	return n.Rule != nil && n.Rule.cookies && (n.Rule.Other == nil || n.Rule.Other.cookies)
 }
 
-// openRule is for requests that no route covers, if those may pass.
-var openRule = &Rule{Anonymous: true, Cost: 1}
+// OpenRule is for requests that no route covers, if those may pass. The application has guards of its own then, and may take any
+// identity as proof. So a credential counts as at a rule without scopes.
+var OpenRule = &Rule{Anonymous: true, NeedsAdmission: true, Cost: 1}
 
 // Unclear returns the 403 for a request whose rules cannot be determined.
 func Unclear(code, detail string) *web.Problem {
@@ -129,7 +130,7 @@ func (m *Matcher) Match(q *Request) (n Requirement) {
 	case http.MethodGet, http.MethodHead, http.MethodOptions:
 		n.Safe, n.Preflight = len(methods) == 0, q.preflight(methods)
 	}
-	if n.Rule = openRule; p.route != nil {
+	if n.Rule = OpenRule; p.route != nil {
 		n.Rule = q.ruleOf(p.route, methods)
 		n.Waived = n.Rule == PreflightRule
 	}
@@ -321,7 +322,7 @@ func (r *Rule) and(another *Rule) *Rule {
 	both := &Rule{Anonymous: r.Anonymous && another.Anonymous, Never: r.Never || another.Never, Cost: max(r.Cost, another.Cost)}
 	both.cookies, both.Setting = r.cookies && another.cookies, r.Setting.And(another.Setting)
 	both.plans, both.environments = common(r.plans, another.plans), common(r.environments, another.environments)
-	both.Require = slices.Concat(r.Require, another.Require)
+	both.Require, both.NeedsAdmission = slices.Concat(r.Require, another.Require), r.NeedsAdmission || another.NeedsAdmission
 	both.Scopes = slices.Clone(r.Scopes)
 	for _, scope := range another.Scopes {
 		if !slices.Contains(both.Scopes, scope) {

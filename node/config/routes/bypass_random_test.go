@@ -25,6 +25,7 @@ var (
 	modelHosts   = []string{"a.test", "b.test", "c.test", "elsewhere.example"}
 	modelMethods = []string{"GET", "POST"}
 	modelPaths   = pathsUpTo(3) // those that are requested
+	guardKinds   = []string{"credential", "scopes", "plans", "environments", "networks", "payment"}
 	deepPaths    = pathsUpTo(5) // enough to tell all routes apart
 )
 
@@ -275,7 +276,7 @@ func newWorld(t *testing.T) *world {
 		apitest.UseLog(t, c)
 	})
 	for _, plan := range []string{"p1", "p2", ""} {
-		w.PutOrganization("org_"+plan, plan)
+		w.Cluster.PutOrganization(state.Organization{ID: "org_" + plan, Plan: plan, Seller: plan == "", CreatedAt: 1})
 	}
 	const both, inside = "s:a s:b", "10.1.0.1"
 	for _, c := range []modelCaller{
@@ -291,8 +292,12 @@ func newWorld(t *testing.T) *world {
 }
 
 // serve puts a table into force. The applications learn the name of each request's route.
-func (w *world) serve(table []*tableRoute, live *config.LiveSettings) {
+// Unless closed is set, the ways stay open.
+func (w *world) serve(table []*tableRoute, live *config.LiveSettings, closed bool) {
 	api, err := live.Config.APILive()
+	if !closed {
+		api.Barriers = nil
+	}
 	if err == nil {
 		for i := range api.Routes {
 			api.Routes[i].UpstreamHeaders = map[string]string{"X-Route": api.Routes[i].Name}
@@ -425,12 +430,12 @@ func (w *world) decided(kind string, r, g *tableRoute, method string) bool {
 
 // wantNoWay sends requests for all hosts and paths, and checks that none passes with less than a guard demands. It returns how many
 // requests it has compared with another route's guards.
-func (w *world) wantNoWay() (compared int) {
+func (w *world) wantNoWay(barriers bool) (compared int) {
 	type terms struct {
-		route  *tableRoute
-		method string
+		route        *tableRoute
+		method, path string
 	}
-	passed := map[terms][]response{} // for each caller; a route treats all its paths alike
+	passed := map[terms][]response{} // for each caller; a route treats all its paths alike, unless it has a barrier
 	for _, host := range modelHosts {
 		for _, path := range modelPaths {
 			for _, method := range modelMethods {
@@ -438,7 +443,10 @@ func (w *world) wantNoWay() (compared int) {
 				if first.route == nil {
 					continue
 				}
-				at := terms{first.route, method}
+				at := terms{route: first.route, method: method}
+				if barriers {
+					at.path = path
+				}
 				for _, c := range w.callers[len(passed[at]):] {
 					passed[at] = append(passed[at], w.send(c, method, host, path))
 				}
@@ -459,7 +467,7 @@ func (w *world) wantNoWay() (compared int) {
 
 func (w *world) wantGuards(g *tableRoute, method, target string, narrow bool, responses []response) {
 	for i, got := range responses {
-		for _, kind := range []string{"credential", "scopes", "plans", "environments", "networks", "payment"} {
+		for _, kind := range guardKinds {
 			if got.route == nil || !w.callers[i].missing(kind, g, method, got, narrow) || (narrow && w.decided(kind, got.route, g, method)) {
 				continue
 			}
@@ -467,6 +475,69 @@ func (w *world) wantGuards(g *tableRoute, method, target string, narrow bool, re
 				method, target, i, got.route.name, kind, g.name, modelText(w.table))
 		}
 	}
+}
+
+// TestBypass_StoredWaysAreClosed runs tables with all their findings. No request gets around a guard, and each that a barrier refuses
+// lacks a guard of a route that it would have reached.
+func TestBypass_StoredWaysAreClosed(t *testing.T) {
+	t.Parallel()
+	seeds := uint64(6)
+	if longtest.Enabled() {
+		seeds *= 10
+	}
+	w, refused := newWorld(t), 0
+	for seed := range seeds {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			w.T = t
+			random := rand.New(rand.NewPCG(seed, 1))
+			var table []*tableRoute
+			for len(table) < 5 {
+				if r := randomRoute(random, table, w.upstreams); r != nil {
+					table = append(table, r)
+				}
+			}
+			live := applied(t, w.node, modelText(table))
+			w.serve(table, live, true)
+			w.wantNoWay(true)
+			refused += w.wantOnlyWaysRefused(random, live)
+		})
+	}
+	if refused == 0 {
+		t.Error("no barrier has refused a request")
+	}
+}
+
+// wantOnlyWaysRefused compares random requests with and without the barriers. It returns how many only the barriers have refused.
+func (w *world) wantOnlyWaysRefused(random *rand.Rand, live *config.LiveSettings) (refused int) {
+	type request struct {
+		caller             *modelCaller
+		method, host, path string
+	}
+	var stopped []request
+	for range 600 {
+		q := request{pick(random, w.callers...), pick(random, modelMethods...), pick(random, modelHosts...), pick(random, modelPaths...)}
+		if w.send(q.caller, q.method, q.host, q.path).route == nil {
+			stopped = append(stopped, q)
+		}
+	}
+	w.serve(w.table, live, false)
+	for _, q := range stopped {
+		got := w.send(q.caller, q.method, q.host, q.path)
+		if got.route == nil {
+			continue
+		}
+		refused++
+		evaded := func(g *tableRoute) bool {
+			byApplication, byRequest := relations(got.route, g, q.host, q.path, got.path)
+			return g != got.route && slices.ContainsFunc([]relation{byApplication, byRequest}, func(way relation) bool {
+				return way.reaches && slices.ContainsFunc(guardKinds, func(kind string) bool { return q.caller.missing(kind, g, q.method, got, way.narrow) })
+			})
+		}
+		if !slices.ContainsFunc(w.table, evaded) {
+			w.T.Fatalf("%s %s%s of %+v evades no guard, and is refused under\n%s", q.method, q.host, q.path, *q.caller, modelText(w.table))
+		}
+	}
+	return refused
 }
 
 // TestBypass_AgreesWithRequests grows tables route by route. It keeps a route if the search finds nothing, and otherwise tries the
@@ -495,14 +566,14 @@ func TestBypass_AgreesWithRequests(t *testing.T) {
 					table = next
 					continue
 				}
-				w.serve(next, live)
+				w.serve(next, live, false)
 				for _, f := range found {
 					w.wantShown(f)
 				}
 				findings += len(found)
 			}
-			w.serve(table, applied(t, w.node, modelText(table)))
-			compared += w.wantNoWay()
+			w.serve(table, applied(t, w.node, modelText(table)), true)
+			compared += w.wantNoWay(false)
 		})
 	}
 	t.Logf("%d findings, %d comparisons", findings, compared)

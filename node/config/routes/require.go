@@ -21,6 +21,11 @@ func (r Rule) RequireTables() []map[string][]string {
 	return tables
 }
 
+// NamesMethod reports whether one of the route's rules has this very word among its methods.
+func (r *Entry) NamesMethod(method string) bool {
+	return slices.ContainsFunc(r.Rules, func(rule Rule) bool { return slices.Contains(rule.Methods, method) })
+}
+
 // admitsOwn reports whether Require lets Sluice's own keys and users pass.
 func (r Rule) admitsOwn() bool {
 	return r.Require == nil || slices.ContainsFunc(r.RequireTables(), func(table map[string][]string) bool {

@@ -11,13 +11,11 @@ type Finding struct {
 	Cause   string // what happens, for people. It names the setting itself
 	Cure    string // what to do; "" if the finding only informs
 
-	// Refused means that the finding is an error if it is new.
+	// Refused means that new settings with the finding are refused. Any other finding is a warning.
 	Refused bool
 	// Subject tells whether two versions of the settings have the same finding. So it has names, and no positions or limits.
-	// It is required if Refused or Once is set.
+	// If it is "", the text tells.
 	Subject string
-	// Once means that a node logs the finding only when it is new, and not at each start and reload.
-	Once bool
 
 	Check string // the title of the check; the list of checks sets it
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"math"
 	"net/url"
+	"time"
 
 	"sluice/authapi/operator"
 	"sluice/cmd/sluice/internal/shell"
@@ -63,6 +64,16 @@ func TellMore(env shell.Env, more bool, entries string, limit int) {
 	if more {
 		fmt.Fprintf(env.Stderr, "sluice: there are more %s: %s\n", entries, cure)
 	}
+}
+
+// NewListRequest returns the request that calls fn with every element of a list.
+func NewListRequest[T any](list adminapi.Call[url.Values, operator.Page[T]], fn func(v *T)) Request[bool] {
+	return Request[bool]{timeout: time.Minute, send: func(ctx context.Context, c *Client) (bool, error) {
+		return EachListed(ctx, c, list.Endpoint, url.Values{}, All, func(v *T) error {
+			fn(v)
+			return nil
+		})
+	}}
 }
 
 // EachListed calls fn with up to limit elements of a list, and reports whether the list goes on.

@@ -80,8 +80,8 @@ var checkSamples = map[string]checkSample{
 		says: "(/console) is off", before: []string{}, live: strings.Replace(sampleRoute, "['*']", "['*'], anonymous = true", 1),
 	},
 	"a host has no certificate": {says: "no certificate covers auth.example.com", file: sampleACME + "public_url = 'https://auth.example.com'"},
-	"a client can choose weaker rules by its host": {
-		says: "GET www.example/ passes through www, without the credential that api requires",
+	"forward-auth proxies must name their sites": {
+		says: "api.example, www.example",
 		live: "[[routes]]\nname = 'api'\nhost = 'api.example'\npath = '/'\nrules = [{ methods = ['*'] }]\n" +
 			"[[routes]]\nname = 'www'\nhost = 'www.example'\npath = '/'\nrules = [{ methods = ['*'], anonymous = true }]\n",
 	},
@@ -95,7 +95,16 @@ var checkSamples = map[string]checkSample{
 	"accounts have other scopes than it seems": {
 		says: "Sluice knows no such resource", live: "scopes.self_service = ['nothing:read']",
 	},
-	"a route takes other tokens than it seems to": {
+	"a route takes fewer tokens than it seems to": {
+		says: "which are not valid there",
+		live: strings.Replace(sampleRoute, "['*']", "['*'], require = { iss = 'https://127.0.0.1:1' }", 1) +
+			"[[routes]]\nname = 'other'\npath = '/other'\nrules = [{ methods = ['*'] }]\n" + sampleIssuer + "routes = ['other']",
+	},
+	"a route takes the tokens of several issuers or audiences": {
+		says: "several issuers or audiences alike: app", live: sampleRoute + strings.Replace(sampleIssuer, "'api'", "['api', 'staff']", 1),
+	},
+	"a method is misspelled": {says: "does not match the method DELETE", live: strings.Replace(sampleRoute, "'*'", "'DELTE'", 1)},
+	"a route for some tokens takes every key": {
 		says: "but also every API key and user", live: sampleRoute + sampleIssuer + "routes = ['app']\nrequire.team = 'ours'",
 	},
 	"an issuer serves strangers too": {
@@ -106,9 +115,9 @@ var checkSamples = map[string]checkSample{
 	"allowed networks contain a proxy": {
 		says: "overlaps 10.0.0.0/8 in trusted_proxies", file: "trusted_proxies = ['10.0.0.0/8']", live: sampleRoute + "allowed_networks = ['10.1.0.0/16']",
 	},
-	"requests reach the node unprotected": {says: "match no route", file: "routes_default = 'allow'"},
-	"a claim proves nothing":              {says: "which users can edit", live: sampleIssuer + "claims.plan = 'user_metadata.plan'"},
-	"users cannot verify their addresses": {says: "whoever registers is locked", file: "auth = { require_verified_email = true, registration = 'open' }"},
+	"requests reach the node unprotected":   {says: "match no route", file: "routes_default = 'allow'"},
+	"an audience or a claim proves nothing": {says: "which users can edit", live: sampleIssuer + "claims.plan = 'user_metadata.plan'"},
+	"users cannot verify their addresses":   {says: "whoever registers is locked", file: "auth = { require_verified_email = true, registration = 'open' }"},
 	"new accounts are locked until they are verified": {
 		says: "[mail] is set, so whoever registers",
 		file: "auth.registration = 'open'\npublic_url = 'https://a.example'\nmail = { url = 'smtp://127.0.0.1:1', from = 'a@a.example' }",
@@ -123,7 +132,7 @@ var checkSamples = map[string]checkSample{
 	},
 	"a 0 does not mean unlimited":                      {says: "has a limit of 0", live: "limits.user.limit = 0"},
 	"a plan has no limit and refuses all its requests": {says: "plans.gold.limit: is missing", file: "plans.gold.window = '1m'"},
-	"a value never matches":                            {says: "is not a registered HTTP method", live: strings.Replace(sampleRoute, "'*'", "'DELTE'", 1)},
+	"a value never matches":                            {says: "is not a registered HTTP method", live: strings.Replace(sampleRoute, "'*'", "'FETCH'", 1)},
 	"a limit has no effect":                            {says: "the basic limit still applies", live: sampleRoute + "basic_limit = false"},
 	"callers may share a counter":                      {says: "must forward that header", live: sampleRoute + samplePolicy + "by = ['header:X-Tenant']"},
 	"an empty list of credentials reads the default places": {
@@ -147,15 +156,11 @@ var checkSamples = map[string]checkSample{
 			"[[limits.policies]]\nname = 'p'\nalgorithm = 'balance'\nby = ['owner']\nroutes = ['chat']\ncost_header = 'X-Cost'",
 	},
 	"a price is not what it seems": {
-		says: "cost_default is not set", live: sampleRoute + samplePolicy + "by = ['key']\nroutes = ['app']\ncost_fields = ['usage.total_tokens']",
+		says: "the gateway reads no tag", live: sampleRoute + samplePolicy + "by = ['key']\nroutes = ['app']\nprices = [{ tags = ['a'], cost = 2 }, { cost = 3 }]",
 	},
 	"a request pays a price that nobody wrote": {
 		says: "a tag without a row in prices", refused: true,
 		live: sampleRoute + samplePolicy + "by = ['key']\nprices = [{ tags = ['large'], cost = 2 }]",
-	},
-	"a free call pays the default cost": {
-		says: "states no tokens", live: "[[routes]]\nname = 'v1'\npath = '/v1'\nupstream = 'http://127.0.0.1:1'\nrules = [{ methods = ['POST'] }]\n" +
-			sampleQuota + "routes = ['v1']\ntoken_prices = { input = 1, output = 1 }",
 	},
 	"a notice never comes": {says: "writes no event", live: sampleQuota + "shadow = true\nnotify_at = [100]"},
 	"OpenAI's clients cannot read a refusal": {

@@ -2,6 +2,7 @@ package cli_test
 
 import (
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -27,7 +28,7 @@ rules = [{ methods = ["*"] }]
 func TestFindings_ForbidFoundingACluster(t *testing.T) {
 	t.Parallel()
 	n := newFileNode(t, siteRoutes+openExport)
-	for range 2 { // the first attempt must not make the finding an old one
+	for range 2 { // the first attempt must not make the node a member
 		output, code := n.check()
 		wantText(t, "config check", output, "node.toml:14:", wayAround)
 		if code != cli.ExitFailed {
@@ -44,64 +45,48 @@ func TestFindings_ForbidFoundingACluster(t *testing.T) {
 	n.start()
 }
 
-// A node that could not join gets a member's file, which may have an old finding.
-func TestFindings_ANodeThatHasNotJoinedHasNoEdits(t *testing.T) {
-	t.Parallel()
-	n := newFileNode(t, siteRoutes+openExport)
-	if err := n.open(); err != nil {
-		t.Fatal(err)
-	}
-	_ = nodetest.WaitEnded(t, n.member.Node)
-	n.write("node.toml", siteRoutes+strings.ReplaceAll(openExport, "export", "other"))
-	if err := n.open(); err != nil {
-		t.Errorf("got %v, want the node to look for its cluster", err)
-	}
-}
-
-func TestFindings_RefuseAnEditButNoRestart(t *testing.T) {
+func TestFindings_AMemberRunsItsFileAndClosesTheWay(t *testing.T) {
 	t.Parallel()
 	n := newFileNode(t, siteRoutes).start()
+	key := strings.TrimSpace(n.must("key", "create", "plain"))
 	n.write("node.toml", siteRoutes+openExport)
 	if output, code := n.check(); code != cli.ExitFailed || !strings.Contains(output, wayAround) {
 		t.Errorf("config check beside the node: code %d\n%s", code, output)
 	}
-	if err := n.member.Node.Reload(n.load); err == nil || !strings.Contains(err.Error(), wayAround) {
-		t.Errorf("a reload: got %v, want the finding", err)
+	if err := n.member.Node.Reload(n.load); err != nil {
+		t.Errorf("a reload: %v", err)
 	}
-	for range 2 {
-		if err := n.open(); !node.NeedsOperator(err) || !strings.Contains(err.Error(), wayAround) {
-			t.Fatalf("a start: got %v, want the finding", err)
-		}
+	n.start()
+	wantClosed(n, key)
+
+	fine := n.write("fine.toml", oneLimit)
+	if _, stderr, code := n.run("", "settings", "apply", fine, "--yes"); code == cli.ExitDone || !strings.Contains(stderr, wayAround) {
+		t.Errorf("an apply that keeps the finding: code %d\n%s", code, stderr)
 	}
-	if output, code := n.check(); code != cli.ExitFailed || !strings.Contains(output, wayAround) {
-		t.Errorf("config check without the node: code %d\n%s", code, output)
+	n.apply(siteRoutes + openExport + "bypasses = ['admin']\n")
+	if status, _, body := nodetest.Send(t, "GET", nodetest.PublicURL(n.member)+"/admin/export", key, nil); status != http.StatusBadGateway {
+		t.Errorf("after the cure: got %d %s, want the upstream's failure", status, body)
 	}
 
-	// Without a record of the last run, the finding runs. From then on, it is old.
-	n.forgetLastRun()
-	n.start()
-	n.write("node.toml", siteRoutes+openExport+oneLimit)
-	if output, code := n.check(); code != cli.ExitDone || !strings.Contains(output, "would refuse this if it were new: "+wayAround) {
-		t.Errorf("config check of an old finding: code %d\n%s", code, output)
-	}
-	n.start()
+	wantText(t, "a rollback", n.must("settings", "rollback", "0", "--yes"), wayAround, "version 2 is in force")
+	wantClosed(n, key)
 }
 
-func TestFindings_AnOldFindingBlocksNoChange(t *testing.T) {
+// wantClosed checks that a key without scopes does not pass openExport, and that the refusal and the status name the cure.
+func wantClosed(n *fileNode, key string) {
+	n.t.Helper()
+	status, _, body := nodetest.Send(n.t, "GET", nodetest.PublicURL(n.member)+"/admin/export", key, nil)
+	if status != http.StatusForbidden || !strings.Contains(string(body), `bypasses = [\"admin\"]`) {
+		n.t.Errorf("got %d %s, want 403 with the cure", status, body)
+	}
+	wantText(n.t, "the status", n.must("cluster", "status"), wayAround, `bypasses = ["admin"]`)
+}
+
+func TestFindings_RefuseEveryApply(t *testing.T) {
 	t.Parallel()
 	n := newFileNode(t, "settings_file = 'delivered.toml'\n")
 	n.write("delivered.toml", "")
 	n.start()
-	n.write("node.toml", "settings_file = 'delivered.toml'\n"+siteRoutes+openExport)
-	n.forgetLastRun()
-	n.start().apply(siteRoutes + openExport)
-	n.write("node.toml", "settings_file = 'delivered.toml'\n")
-	n.start()
-	wantText(t, "the status", n.must("cluster", "status"), "would refuse this if it were new: "+wayAround)
-	n.apply(oneLimit + openExport + siteRoutes)
-
-	// Once it is mended, it is new again, except for a rollback.
-	n.apply(oneLimit+siteRoutes, "--prune")
 	again := n.write("again.toml", oneLimit+siteRoutes+openExport)
 	for _, command := range [][]string{{"settings", "diff", again}, {"settings", "apply", again, "--yes", "--prune"}} {
 		if _, stderr, code := n.run("", command...); code == cli.ExitDone || !strings.Contains(stderr, wayAround) {
@@ -115,8 +100,21 @@ func TestFindings_AnOldFindingBlocksNoChange(t *testing.T) {
 		}
 		return nil
 	})
-	n.write("delivered.toml", "")
-	wantText(t, "a rollback", n.must("settings", "rollback", "1", "--yes"), wayAround, "version 4 is in force")
+}
+
+func TestConfigCheck_NamesTheOrganizationsThatAnUpgradeRefuses(t *testing.T) {
+	t.Parallel()
+	n := newFileNode(t, "plans.gold.limit = 5\n"+siteRoutes).start()
+	n.must("user", "create", "ada", "ada@example.com")
+	if output, _ := n.check(); strings.Contains(output, "upgrade:") {
+		t.Errorf("beside a node of this release:\n%s", output)
+	}
+	n.forgetLastRun()
+	output, code := n.check()
+	wantText(t, "config check", output, `have no plan are org_`, `("ada")`, "rules without scopes of app,", `plans = ["none", "gold"]`)
+	if code != cli.ExitDone || strings.Contains(output, `("default")`) {
+		t.Errorf("code %d\n%s", code, output)
+	}
 }
 
 // forgetLastRun leaves the node's directory as a release with open defaults would.

@@ -43,11 +43,11 @@ func (c *configCheckCommand) Run(ctx context.Context, env shell.Env) error {
 	if err != nil {
 		return err
 	}
-	if err := r.refusal(); err != nil {
-		return fmt.Errorf("a node does not start with %s:\n%w", path, err)
-	}
+	refusal := r.live.Config.Refuse(r.found)
 	notes := slices.DeleteFunc(r.notes(), func(note string) bool { return slices.Contains(pathNotes, note) })
-	fmt.Fprintf(env.Stdout, "%s: ok\n", path)
+	if refusal == nil {
+		fmt.Fprintf(env.Stdout, "%s: ok\n", path)
+	}
 	for _, note := range slices.Concat(secretsKeyNotes(&cfg, r.history.SecretsKey), notes, pathNotes) {
 		fmt.Fprintf(env.Stdout, "note: %s\n", note)
 	}
@@ -55,6 +55,9 @@ func (c *configCheckCommand) Run(ctx context.Context, env shell.Env) error {
 		fmt.Fprintf(env.Stdout, "more open than the defaults, so remove those that you did not choose: %s\n", strings.Join(open, ", "))
 	}
 	r.previewUpgrade(ctx, env, path)
+	if refusal != nil {
+		return fmt.Errorf("no cluster is founded with these findings, and a member refuses the requests that they would let in:\n%w", refusal)
+	}
 	r.showEffects(ctx, env)
 	return nil
 }

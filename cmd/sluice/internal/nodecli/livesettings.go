@@ -64,25 +64,17 @@ func (r *review) inputs() config.Inputs {
 	return config.Inputs{Live: &r.live, Own: r.own, Overridden: r.history.Overridden}
 }
 
-// refusal returns the error with which the node would refuse to start, or nil.
-func (r *review) refusal() error {
-	if r.history.New && config.MayFound(r.own) {
-		return config.RefuseFounding(r.own, r.found)
-	}
-	return config.RefuseEdit(r.inputs(), r.settings.Version, r.found, &r.history.LastRun)
-}
-
-// notes returns the messages. Those that the file alone would not cause begin with the version of the live settings.
+// notes returns the warnings. Those that the file alone would not cause begin with the version of the live settings.
 func (r *review) notes() (notes []string) {
 	var own []config.Finding
 	if r.settings.Version > 0 {
 		own = config.Check(config.Inputs{Live: &config.LiveSettings{Config: *r.own}, Own: r.own})
 	}
 	for _, f := range config.Abridged(r.found) {
-		note := f.String()
 		if f.Refused {
-			note = config.Tolerated(f)
+			continue
 		}
+		note := f.String()
 		if r.settings.Version > 0 && !slices.Contains(own, f) {
 			note = config.SettingsName(r.settings.Version) + ": " + note
 		}

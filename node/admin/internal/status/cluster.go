@@ -167,7 +167,7 @@ func (a *Collector) Collect(ctx context.Context) (adminapi.ClusterStatus, error)
 		warnings = []string{"cannot tell who depends on the settings: " + err.Error()}
 	}
 	s.Warnings = append(s.Warnings, warnings...)
-	s.Warnings = append(s.Warnings, a.settings.Tolerated()...)
+	s.Warnings = append(s.Warnings, a.settings.Uncured()...)
 	s.Warnings = append(s.Warnings, v.loneLists()...)
 	if voters > 0 && !v.majorityRuns() {
 		v.leaderNamedAt = a.membership.LeaderNamedAt(ctx)
