@@ -29,20 +29,27 @@ var countPaths = func() map[string]count {
 			paths[scannedPath(object+"."+name)] = kind
 		}
 	}
-	for _, object := range []string{"usage", "response.usage", "message.usage"} { // streams of Responses and of messages nest it
+	// Streams of Responses, of messages and of Groq nest the object.
+	for _, object := range []string{"usage", "response.usage", "message.usage", "x_groq.usage"} {
 		add(object, map[string]count{
 			"prompt_tokens": wholeInput, "prompt_tokens_details.cached_tokens": cachedDetail, "prompt_tokens_details.cache_write_tokens": writtenDetail,
 			"input_tokens": someInput, "input_tokens_details.cached_tokens": cachedDetail, "input_tokens_details.cache_write_tokens": writtenDetail,
 			"cache_read_input_tokens": cachedBeside, "cache_creation_input_tokens": writtenBeside,
-			"completion_tokens": output, "output_tokens": output, "total_tokens": total,
+			"completion_tokens": output, "output_tokens": output, "total_tokens": total, "prompt_cache_hit_tokens": cachedDetail,
 		})
 	}
+	add("usage.iterations", map[string]count{
+		"input_tokens": someInput, "cache_read_input_tokens": cachedBeside, "cache_creation_input_tokens": writtenBeside, "output_tokens": output,
+	})
 	add("usageMetadata", map[string]count{
 		"promptTokenCount": wholeInput, "cachedContentTokenCount": cachedDetail, "toolUsePromptTokenCount": toolInput,
 		"candidatesTokenCount": output, "thoughtsTokenCount": thoughts, "totalTokenCount": total,
 	})
 	return paths
 }()
+
+// iterationsPath is Anthropic's list of the steps of one response, such as a compaction. The counts beside it have only the last step.
+const iterationsPath = string(separator) + "usage" + string(separator) + "iterations" + string(separator)
 
 // counts is what a response has stated of each kind.
 type counts [countKinds]number

@@ -62,6 +62,7 @@ type scanner struct {
 	readsCounts, readsModel bool
 	counts                  counts
 	stated                  statement // by the current message
+	iterated                statement // the sums of the current message's iterations
 	inputIsCounted          bool      // it is not an estimate any more
 	model                   name
 
@@ -122,7 +123,7 @@ func (s *scanner) endMessage(whole bool) {
 		}
 	}
 	s.counts.raise(&s.stated, s.progress.outputs)
-	s.stated = noStatement
+	s.stated, s.iterated = noStatement, statement{}
 }
 
 // event takes a byte of an event stream (HTML standard, section 9.2.6).
@@ -267,7 +268,12 @@ func (s *scanner) endNumber() {
 	}
 	if s.readsCounts {
 		if kind, ok := countPaths[string(v.path)]; ok {
-			s.stated[kind] = max(s.stated[kind], s.readCost())
+			n := s.readCost()
+			if n > 0 && bytes.HasPrefix(v.path, []byte(iterationsPath)) {
+				n = min(s.iterated[kind]+n, maxValue)
+				s.iterated[kind] = n
+			}
+			s.stated[kind] = max(s.stated[kind], n)
 			m.inResponse = m.inResponse || v.inResponse()
 		}
 	}

@@ -26,6 +26,13 @@ func (s *Sheet) prices() []int64 { return []int64{s.Input, s.CachedInput, s.Cach
 
 var sheetNames = []string{"input", "cached_input", "cache_write", "output"}
 
+// onceSurcharged reports whether stored settings can have a surcharge for a path that a sheet prices. It is ignored, or the tokens
+// would be billed twice.
+func onceSurcharged(path string) bool {
+	_, priced := countPaths[path]
+	return priced && (strings.HasPrefix(path, iterationsPath) || strings.Contains(path, "x_groq") || strings.HasSuffix(path, "prompt_cache_hit_tokens"))
+}
+
 // check returns what is wrong with the sheet, or with the compiled fields and the prices of its surcharges.
 func (s *Sheet) check(fields [][]string, prices []int64) error {
 	for i, price := range s.prices() {
@@ -34,7 +41,7 @@ func (s *Sheet) check(fields [][]string, prices []int64) error {
 		}
 	}
 	for _, path := range slices.Concat(fields...) {
-		if _, priced := countPaths[path]; priced {
+		if _, priced := countPaths[path]; priced && !onceSurcharged(path) {
 			return fmt.Errorf("token_prices has the price of %s: remove that field from cost_fields, and its price from cost_per_million",
 				strings.ReplaceAll(path[1:], string(separator), "."))
 		}

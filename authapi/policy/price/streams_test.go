@@ -213,13 +213,10 @@ func TestSheet_UnsupportedShapes(t *testing.T) {
 		kind, body string
 		want       int64
 	}{
-		"DeepSeek's cached tokens": {plainJSON, `{"usage":{"prompt_tokens":1000,"prompt_cache_hit_tokens":900,"completion_tokens":10}}`, 3150},
-		"a usage in a choice":      {sse, stream(word, word, `{"choices":[{"finish_reason":"stop",`+usage+`}]}`, "[DONE]"), 30},
-		"Groq's own member":        {sse, stream(word, word, `{"choices":[{"finish_reason":"stop"}],"x_groq":{`+usage+`}}`, "[DONE]"), 30},
-		"iterations":               {plainJSON, `{"usage":{"input_tokens":1000,"output_tokens":10,"iterations":[{"input_tokens":50000}]}}`, 3150},
-		"Bedrock's Converse":       {plainJSON, `{"usage":{"inputTokens":1000,"outputTokens":10}}`, streamDefault},
-		"Ollama's own lines":       {lines, `{"message":{"content":"a"}}` + "\n" + `{"done":true,"prompt_eval_count":1000}`, 30},
-		"counted tokens":           {plainJSON, `{"input_tokens":1000}`, streamDefault},
+		"a usage in a choice": {sse, stream(word, word, `{"choices":[{"finish_reason":"stop",`+usage+`}]}`, "[DONE]"), 30},
+		"Bedrock's Converse":  {plainJSON, `{"usage":{"inputTokens":1000,"outputTokens":10}}`, streamDefault},
+		"Ollama's own lines":  {lines, `{"message":{"content":"a"}}` + "\n" + `{"done":true,"prompt_eval_count":1000}`, 30},
+		"counted tokens":      {plainJSON, `{"input_tokens":1000}`, streamDefault},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := bill(tt.kind, tt.body, "", false); got != tt.want {
