@@ -117,6 +117,7 @@ func startReseller(t *testing.T, nodes int, onFailure string, fromFile bool) *re
 				Rules: []routes.Rule{{Methods: []string{"*"}}},
 			}
 			route.Fill(routes.Key(i), tomlfile.NewOrigins(""))
+			route.FillTimeouts(routes.Key(i), nil, false)
 			cfg.Routes = append(cfg.Routes, route)
 		}
 	}))
@@ -333,6 +334,7 @@ func TestSettings_NoOlderOnesWhileTheStateIsRebuilt_Long(t *testing.T) {
 		nodetest.Admin(i, cfg)
 		cfg.Routes = []routes.Entry{{Path: "/free", Upstream: application.URL, Rules: []routes.Rule{{Methods: []string{"*"}, Anonymous: true}}}}
 		cfg.Routes[0].Fill(routes.Key(0), tomlfile.NewOrigins(""))
+		cfg.Routes[0].FillTimeouts(routes.Key(0), nil, false)
 		cfg.Routes[0].Rules[0].Cost = 0
 		nodetest.FrequentSnapshots(i, cfg)
 	}))

@@ -34,7 +34,9 @@ func (c *Call) fail(err error) {
 	if !listed {
 		c.edge.log.Error("request failed", "error", err, "route", c.Pattern(), c.LogIDs())
 	}
-	c.Admission().Finish(c.endingOf(p))
+	if c.record.open == nil { // otherwise the gateway still reads a late response for its cost
+		c.Admission().Finish(c.endingOf(p))
+	}
 	c.noteRefusal(p)
 	c.edge.remember(c, p)
 	c.checkResults.unfunded = p.Status == http.StatusPaymentRequired

@@ -78,6 +78,16 @@ func neverRespond(_ http.ResponseWriter, r *http.Request) {
 	<-r.Context().Done()
 }
 
+// lateBy is longer than the timeouts of these tests.
+const lateBy = time.Second
+
+func late(respond http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		time.Sleep(lateBy)
+		respond(w, r)
+	}
+}
+
 func beginPost(e *apitest.API, key string, body io.Reader) *http.Response {
 	e.T.Helper()
 	req, _ := http.NewRequestWithContext(context.Background(), "POST", "http://"+e.Addr+"/api/v1/events", body)
@@ -109,7 +119,8 @@ func TestBalance_EachEndSettlesOnce(t *testing.T) {
 		"client's error": {status(400), 400, 5, 5},
 		"refunded":       {status(500), 500, 0, 0},
 		"not reached":    {nil, 502, 0, 0},
-		"time-out":       {neverRespond, 504, 100, 5},
+		"time-out":       {late(status(200)), 504, 0, 5},
+		"late cost":      {late(respondAs("application/json", `{"n":30}`)), 504, 30, 5},
 	} {
 		t.Run(name, apitest.BubbledIf(tt.status == 504, func(t *testing.T) {
 			e, key := startPrepaid(t, 1, tt.upstream, func(r *authapi.Route, _ *limiter.Config) {
@@ -121,6 +132,9 @@ func TestBalance_EachEndSettlesOnce(t *testing.T) {
 			})
 			for n := int64(1); n <= 2; n++ { // the second request needs the slot of the first
 				e.Want(e.Do("POST", "/api/v1/events", "{}", "X-API-Key", key), tt.status, "")
+				if tt.status == 504 {
+					time.Sleep(lateBy) // of the bubble's clock
+				}
 				wantBalance(e, credits, n*tt.credits, 0)
 				wantBalance(e, calls, n*tt.calls, 0)
 			}

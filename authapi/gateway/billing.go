@@ -39,6 +39,7 @@ type billing struct {
 	buffered     bool          // see exchange.buffers
 	drained      int64         // bytes that were read after the client had gone
 	drain        *time.Timer   // runs once the client has gone
+	timedOut     bool          // the client has got a 504
 	cancels      bool          // the response ends when the client goes
 	unwatchLease func() bool   // nil unless the request has slots
 }
@@ -172,13 +173,62 @@ func (x *exchange) responded(c *edge.Call, out *outgoing, heldBack bool) {
 	}
 }
 
+// readLate reads a response for its cost after the client has got the 504 err, as after a disconnect. It reports false if no cost is
+// awaited any more, because the policies refund a 504.
+func (x *exchange) readLate(c *edge.Call, out *outgoing, err error) (reads bool) {
+	b := x.billing
+	if x.gatewayStatus(err) != http.StatusGatewayTimeout {
+		return false
+	}
+	b.admission.Charge(policy.Ending{Kind: policy.Answering, GatewayStatus: http.StatusGatewayTimeout})
+	if !b.admission.AwaitsCost() {
+		return false
+	}
+	x.unwatch()
+	c.CloseAfter() // the exchange still knows the client's connection, so no other request may use it
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.timedOut = true
+	if b.drain == nil {
+		b.drain = time.AfterFunc(maxDrain, func() { x.cancel(errClientGone) })
+	}
+	x.hold(c, nil, heldForCost)
+	timeout := x.route.errNoResponse()
+	go func() {
+		defer x.gateway.recovered("late response")
+		defer x.endWith(timeout)
+		if r := <-out.responded; r.err == nil {
+			b.readUnseen(&out.response)
+		}
+	}()
+	return true
+}
+
+// readUnseen reads a whole response that no client gets.
+func (b *billing) readUnseen(a *response) {
+	b.mu.Lock()
+	b.response = price.Answer{Status: a.status, Header: a.header.clone(), Chunked: a.chunked}
+	b.response.Body = price.NewBody(b.response.Header, b.admission.Finders(), b.x.route.Tagger)
+	src, streamed := a.body.(*streamedBody)
+	b.src = src
+	b.mu.Unlock()
+	if streamed {
+		defer src.Close() //nolint:errcheck // it only frees the connection
+		_, err := io.Copy(io.Discard, b)
+		if err != nil {
+			return
+		}
+	}
+	b.finish(true)
+}
+
 // released makes the charges that responded has left out. err is nil, or the error that the client gets in place of the response.
 func (x *exchange) released(c *edge.Call, out *outgoing, err error) {
 	e := policy.Ending{Kind: policy.Answering, Status: out.response.status, GatewayStatus: x.gatewayStatus(err)}
 	if out.billed {
 		x.billing.mu.Lock()
 		defer x.billing.mu.Unlock()
-		e.Answer = &x.billing.response
+		e.Answer, x.billing.timedOut = &x.billing.response, e.GatewayStatus == http.StatusGatewayTimeout
 	}
 	c.Admission().Charge(e)
 }
@@ -262,6 +312,9 @@ func (b *billing) finish(complete bool) {
 		b.unwatchLease()
 	}
 	e := b.stopReading(complete)
+	if b.timedOut {
+		e.GatewayStatus = http.StatusGatewayTimeout
+	}
 	if !complete && b.x.wasCut() {
 		e.Kind = policy.Cut
 	}

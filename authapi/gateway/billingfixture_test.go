@@ -438,6 +438,16 @@ func timesOut(method string) func(*billingFixture) {
 	}
 }
 
+// afterTimeout makes the upstream respond after its client has got a 504.
+func afterTimeout(respond http.HandlerFunc) func(*billingFixture) {
+	return func(s *billingFixture) {
+		late := make(chan struct{})
+		defer close(late)
+		s.upstream(func(http.ResponseWriter, *http.Request) { <-late }, respond)
+		s.wantStatus(s.send("POST", "/slow"), 504)
+	}
+}
+
 // reloads makes the upstream close a connection just when the gateway uses it again.
 func reloads(method string, want int) func(*billingFixture) {
 	return func(s *billingFixture) {

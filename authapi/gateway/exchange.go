@@ -47,6 +47,7 @@ type exchange struct {
 	reached bool                      // the upstream of any attempt may have handled it
 	dropped bool                      // the last upstream that may have received it has closed or reset the connection before the end of a header
 	reused  bool                      // the present attempt's last connection came from the pool
+	late    bool                      // the route's timeout has passed, and the last attempt's connection still waits for the response
 	stale   bool                      // the last attempt has failed on a reused connection, before the response's first byte
 
 	known      bool    // the caller has a credential
@@ -258,6 +259,9 @@ func (x *exchange) send(c *edge.Call, out *outgoing) error {
 			u.took.Observe(0, now.Sub(began))
 			return nil
 		}
+		if x.late { // the upstream is still at work
+			return err
+		}
 		x.up = nil
 		x.leaveUpstream()
 		last = err
@@ -349,6 +353,7 @@ func (x *exchange) roundTrip(out *outgoing, u *upstream, reuse bool) result {
 		}
 	}
 	r := <-out.responded
+	x.late = r.late
 	if x.sent {
 		x.sends++
 		x.dropped = r.err != nil && r.connectionFailed() && x.cancelled() == nil && x.outcomeOf(r.err) == outcomeFailed

@@ -41,6 +41,10 @@ type outgoing struct {
 
 	message []byte // what the current attempt writes
 
+	// head is true for a HEAD. awaitsCost means that a response is read for its cost even after the route's timeout. The request's
+	// own bytes are gone by then.
+	head, awaitsCost bool
+	handedOn         bool // it outlives the handler, so it is not reused
 	// The connection's goroutine sends one value to responded for each request that begins on it. It uses outgoing until then.
 	responded chan result
 	response  response
@@ -71,7 +75,7 @@ func (out *outgoing) scheme() string {
 // The caller sets out.billed first.
 func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
 	in := &c.HTTP.Request
-	out.call = c
+	out.call, out.head = c, c.HTTP.IsHead()
 	out.method, out.path, out.query = in.Header.Method(), upstreamPath(r.CompiledRoute, in.URI().PathOriginal()), in.URI().QueryString()
 	if r.Settings.PreserveHost {
 		out.host = in.Header.Host()

@@ -120,7 +120,7 @@ func TestPrices(t *testing.T) {
 		"a kill":                          {modelRows, duringResponse((*billingFixture).kill), bill{5, 5, 5, 500, 0, 0, 1}},
 		"a change during the answer":      {modelRows, (*billingFixture).changePricesDuringResponse, served(2 * statedCost)},
 		"a fixed price":                   {fixedRows, says(`{"n":30}`), served(fixedPrice)},
-		"a fixed price is its advance":    {fixedRows, beforeResponse((*billingFixture).kill), bill{5, 5, 0, fixedPrice, fixedPrice, 0, 1}},
+		"a fixed price is its advance":    {fixedRows, beforeResponse((*billingFixture).kill), bill{5, 5, 0, fixedPrice, 0, 0, 1}},
 		"a fixed price is refunded":       {fixedRows, responds(500, status(500)), bill{}},
 		"a fixed price by a header":       {pictureRows, responds(200, tagHeader), served(fixedPrice)},
 		"a fixed price without a tag":     {pictureRows, says(`{}`), served(highCost)},

@@ -19,7 +19,9 @@ func (g *Gateway) proxy(c *edge.Call, r *proxy) error {
 	out := outgoings.Get().(*outgoing)
 	// Not deferred: after a panic, a connection may still use out.
 	err := g.pass(c, r, out)
-	out.release()
+	if !out.handedOn {
+		out.release()
+	}
 	return err
 }
 
@@ -74,8 +76,15 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 	}
 	r.Tagger.Prepare(out.changing)
 	out.needsUsage = needsUsage(r.CompiledRoute, c.HTTP.URI().PathOriginal(), finders)
+	out.awaitsCost = x.costIsRead && !out.head && !out.upgrade
 	if err := x.send(c, out); err != nil {
-		return g.upstreamError(c, x, err)
+		err = g.upstreamError(c, x, err)
+		if x.late {
+			out.handedOn = true // even if nothing is read, the connection still uses out
+			responded = x.readLate(c, out, err)
+			kept = responded
+		}
+		return err
 	}
 	a := &out.response
 	if a.status == http.StatusSwitchingProtocols {

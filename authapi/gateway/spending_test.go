@@ -24,9 +24,9 @@ func TestSpending(t *testing.T) {
 			io.WriteString(w, body)
 		}
 	}
-	slow := func(_ http.ResponseWriter, r *http.Request) {
+	slow := func(w http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
-		<-r.Context().Done()
+		late(status(200))(w, r)
 	}
 	for name, tt := range map[string]struct {
 		method           string
@@ -44,8 +44,9 @@ func TestSpending(t *testing.T) {
 		"client's error": {"POST", 2, status(400), 400, 5, 5, ""},
 		"refunded":       {"POST", 2, status(500), 500, 0, 0, ""},
 		"not reached":    {"POST", 2, nil, 502, 0, 0, ""},
-		"time-out":       {"POST", 2, slow, 504, 5, 400, ""},
-		"long time-out":  {"POST", 100_000, slow, 504, 5, 400, ""},
+		"time-out":       {"POST", 2, slow, 504, 5, 0, ""},
+		"long time-out":  {"POST", 100_000, slow, 504, 5, 0, ""},
+		"late cost":      {"POST", 2, late(events(start + text)), 504, 5, 30, "small"},
 		"broken":         {"POST", 2, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, 502, 5, 0, ""},
 	} {
 		t.Run(name, apitest.BubbledIf(tt.status == 504, func(t *testing.T) {
@@ -69,6 +70,9 @@ func TestSpending(t *testing.T) {
 			key := apitest.SecretOf(e.CreateKey(e.Ada.Token, e.Ada.Org, "events:read"))
 			if a := e.Do(tt.method, "/llm", strings.Repeat(" ", tt.bytes), "X-API-Key", key); a.Status != tt.status {
 				t.Fatalf("got %d %s, want %d", a.Status, a.Body, tt.status)
+			}
+			if tt.status == 504 {
+				time.Sleep(lateBy) // of the bubble's clock
 			}
 			for name, want := range map[string]int64{"requests": tt.requests, "tokens": tt.tokens} {
 				if spent := e.Spent(name, day, e.Ada.Org); spent != want {

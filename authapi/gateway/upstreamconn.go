@@ -52,6 +52,7 @@ type upstreamConn struct {
 	busy    int        // how many of the request and the response are not complete
 	due     time.Time  // when reads fail; zero for never
 	armed   time.Time  // the read deadline of conn: the next tick, or due if that is earlier; zero while a body is read
+	late    bool       // the request's handler has given up waiting
 	closed  bool
 }
 
@@ -59,6 +60,7 @@ type upstreamConn struct {
 type result struct {
 	err    error
 	silent bool // err came before the first byte
+	late   bool // the route's timeout has passed, but the connection waits on, and a second result follows
 }
 
 // connectionFailed reports whether the error is one of the connection, and not one in what the upstream has sent.
@@ -94,11 +96,16 @@ func (c *upstreamConn) Read(p []byte) (int, error) {
 func (c *upstreamConn) tick() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.due.IsZero() && !time.Now().Before(c.due) {
+	overdue := !c.due.IsZero() && !time.Now().Before(c.due)
+	if overdue && c.waiting != nil && c.waiting.awaitsCost && !c.late {
+		c.late, c.due, overdue = true, c.due.Add(maxDrain), false
+		c.waiting.responded <- result{err: os.ErrDeadlineExceeded, late: true}
+	}
+	if overdue {
 		c.closeLocked() // now, so that no request takes an idle connection and gets its timeout
 		return false
 	}
-	if c.waiting != nil {
+	if c.waiting != nil && !c.late { // a late request has no call any more
 		c.user.noteWaiting(c.waiting)
 	}
 	c.armLocked()
@@ -112,15 +119,15 @@ func (c *upstreamConn) armLocked() {
 	c.conn.SetReadDeadline(c.armed)
 }
 
-// begin reserves the connection for a request. It returns false if the connection is closed. Otherwise out.responded gets exactly
-// one value: an error if the response's header is not complete at due. A zero due sets no deadline.
+// begin reserves the connection for a request. It returns false if the connection is closed. Otherwise out.responded gets one
+// value that is not late: an error if the response's header is not complete at due. A zero due sets no deadline.
 func (c *upstreamConn) begin(x *exchange, out *outgoing, due time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
 		return false
 	}
-	c.user, c.waiting, c.busy = x, out, 2
+	c.user, c.waiting, c.busy, c.late = x, out, 2, false
 	c.setDeadlineLocked(due)
 	return true
 }
@@ -199,7 +206,7 @@ func (c *upstreamConn) readResponses() {
 		}
 		if err != nil {
 			c.close()
-			out.responded <- result{err, silent}
+			out.responded <- result{err: err, silent: silent}
 			return
 		}
 		more := c.takeBody(out)
@@ -225,7 +232,7 @@ func (c *upstreamConn) request() *outgoing {
 // If either side has named a scheme that signs in the connection, this response is its last. The next caller would act as that user.
 func (c *upstreamConn) readHeader(out *outgoing) error {
 	for a, signedIn := &out.response, out.signsIn; ; {
-		err := a.readHeader(c.in, string(out.method) == http.MethodHead)
+		err := a.readHeader(c.in, out.head)
 		signedIn = signedIn || a.signsIn
 		if err != nil || a.status >= http.StatusOK || a.status == http.StatusSwitchingProtocols {
 			a.last = a.last || signedIn
@@ -243,7 +250,9 @@ func (c *upstreamConn) takeBody(out *outgoing) (more bool) {
 	c.mu.Lock()
 	c.waiting = nil
 	if !whole {
-		c.user.watch()
+		if !c.late {
+			c.user.watch()
+		}
 		c.due, c.armed = time.Time{}, time.Time{} // bodies and tunnels have their own timers
 		c.conn.SetReadDeadline(c.armed)
 	}

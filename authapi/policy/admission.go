@@ -437,6 +437,7 @@ func (d *Decision) addItem() *item {
 	}
 
 	it.open = true
+	it.estimated = charge.Estimate
 	it.advance = charge.Cost
 	it.routeCost = charge.Cost
 	it.stated = d.Stated > 0 && charge.Cost == d.Stated

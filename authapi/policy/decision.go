@@ -151,10 +151,14 @@ func (d *Decision) add(p *Limit, charge limiter.Charge) {
 	if !windowless(p.Rule) {
 		// The upstream's response can still change the charge, so its period must not be closed for invoices before then.
 		charge.Provisional = d.Proxied && !charge.Quota.IsZero()
-		charge.Estimate = d.readsAnswer(p)
+		// A price that the response's status may refund is an advance too, or a node's death would leave it on the invoice.
+		charge.Estimate = d.readsAnswer(p) || (charge.Provisional && p.refund != nil)
 		d.windows++
 	}
 	charge.Cost = d.advance(p, &charge)
+	if p.IsBalance() && d.readsAnswer(p) {
+		d.coverResponse(p, &charge)
+	}
 	d.policies[d.n] = p
 	d.charges[d.n] = charge
 	d.verdicts[d.n] = limiter.Verdict{}

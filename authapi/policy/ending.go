@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"net/http"
 	"slices"
 	"strconv"
 
@@ -32,7 +33,7 @@ const (
 	Unserved
 	// Unanswered means that an upstream got the whole request, and has not answered.
 	Unanswered
-	// Answering means that the header of an upstream's response has arrived, and that the body is still being read.
+	// Answering means that an upstream's response is still being read. Its header has arrived, unless the client has got a 504.
 	Answering
 	// Answered means that an upstream's response has completed or was interrupted.
 	Answered
@@ -57,6 +58,9 @@ type Ending struct {
 	Dropped bool
 }
 
+// timedOut reports whether the client has got a 504. It then pays only what the upstream states.
+func (e *Ending) timedOut() bool { return e.GatewayStatus == http.StatusGatewayTimeout }
+
 // tariff is how one policy charges one request.
 type tariff struct {
 	advance   int64       // what the policy takes at admission
@@ -71,8 +75,10 @@ type tariff struct {
 	held    bool // the settlement of a hold states the cost
 	sold    bool // a customer's quota or balance
 	balance bool
-	slots   bool
-	signIn  bool // the policy for sign-ins
+	// estimated is that of the [limiter.Charge].
+	estimated bool
+	slots     bool
+	signIn    bool // the policy for sign-ins
 }
 
 // basis describes how an amount was determined.
@@ -121,7 +127,7 @@ func (t *tariff) pays(e *Ending) (int64, basis) {
 		}
 	case Killed:
 		// These advances are only held, in memory. A rate still counts its advance, but no invoice may show an estimate.
-		if t.balance || t.prices != nil {
+		if t.balance || t.estimated {
 			return 0, fixed
 		}
 	case Settled:
@@ -156,7 +162,8 @@ func (t *tariff) refunds(e *Ending) bool {
 // fixed price and the route's cost may still apply.
 func (t *tariff) excuses(e *Ending) bool {
 	readsCost := t.prices != nil && t.prices.For(e.Tag).Finder != nil
-	return e.Status == 0 && (e.Kind == Cut || e.Dropped && readsCost)
+	neverCame := e.Kind == Unanswered && e.timedOut() && t.prices != nil && (readsCost || t.byTag)
+	return e.Status == 0 && (e.Kind == Cut || (e.Dropped && readsCost) || neverCame)
 }
 
 // paysForAnswer is pays for a policy that reads its cost from the response.
@@ -172,6 +179,8 @@ func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
 		return 0, waived
 	case row.Finder == nil: // a fixed price, or the route's cost, applies even if the response is interrupted
 		return row.CostOr(t.routeCost), fixed
+	case e.Kind == Answering && e.Answer == nil:
+		return 0, notYet
 	case e.Kind == Answering:
 		if cost, ok := row.Finder.Early(e.Answer); ok {
 			return cost, asStated
@@ -184,6 +193,8 @@ func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
 	switch {
 	case outcome == price.Stated:
 		return stated, asStated
+	case e.timedOut():
+		return stated, waived
 	case price.Subscribed(e.Answer) && !t.byTag:
 		// A subscription has no end at which it could state a final cost, and its events are not a model's output.
 		if stated > 0 {

@@ -204,13 +204,9 @@ func (p *Policy) hiddenOwnPrice(table *price.Table, routes []route.Route) string
 
 // unpricedNotes returns warnings about answers that state no cost. routes are the policy's.
 func (p *Policy) unpricedNotes(table *price.Table, routes []route.Route) (notes []string) {
-	lacksDefault := func(row *price.Price) bool { return row.Finder != nil && row.DefaultCost(0) == 0 }
-	paysAdvance, lacksPerEvent := false, false
+	lacksPerEvent := false
 	for _, r := range routes {
 		prices := table.At(RouteName(&r))
-		if lacksDefault(prices.Untagged) || slices.ContainsFunc(prices.Tagged, lacksDefault) {
-			paysAdvance = true
-		}
 		if hasUpstream(&r) && prices.LacksPerEvent() {
 			lacksPerEvent = true
 		}
@@ -219,10 +215,6 @@ func (p *Policy) unpricedNotes(table *price.Table, routes []route.Route) (notes 
 				notes = append(notes, note)
 			}
 		}
-	}
-	if paysAdvance {
-		notes = append(notes, "cost_default is not set, so a response that states no cost pays its advance, which is only an estimate: "+
-			"set cost_default to the cost of the most expensive response")
 	}
 	if lacksPerEvent {
 		notes = append(notes, "cost_per_event is not set, so a stream that is interrupted pays the default cost; after a provider error, "+

@@ -89,6 +89,15 @@ func (d *Decision) costsNothing(p *Limit) bool {
 	return p.prices != nil && d.fixedPrice(p, 1) == 0 && !d.readsAnswer(p) && !d.takesStated(p)
 }
 
+// coverResponse raises the advance c of a balance without a written hold to the most that a response can cost. A customer need never
+// pay a debt, so parallel requests must not share a few credits. A balance that has less gives all of its credits to one request.
+func (d *Decision) coverResponse(p *Limit, c *limiter.Charge) {
+	prices := d.pricesOf(p)
+	if prices.Highest > c.Cost && cmp.Or(prices.Untagged.Hold, p.advance) == 0 {
+		c.Least, c.Cost = c.Cost, prices.Highest
+	}
+}
+
 // advance returns what p takes at admission. c has the route's cost, or what a service states in its place.
 func (d *Decision) advance(p *Limit, c *limiter.Charge) int64 {
 	switch {

@@ -33,6 +33,7 @@ type Request struct {
 	Wake    chan struct{}
 	Verdict rule.Verdict
 
+	wanted    int64  // Charge.Cost, before a balance has lowered it
 	entry     *entry // set while the request waits or holds
 	allowance uint64 // the ID of the allowance that admitted it
 
@@ -49,7 +50,7 @@ type Request struct {
 // Hold decides a request, or returns true if the request needs a draw. Such a request is queued only if mayWait is true.
 func (n *Node) Hold(t rule.Instant, r *Request, mayWait bool) (waits bool) {
 	// Nothing may remain from an earlier use of r.
-	*r = Request{Charge: r.Charge, Total: max(r.Total, r.Charge.Cost), Wake: r.Wake, arrived: t.Mono - int64(r.Waited)}
+	*r = Request{Charge: r.Charge, Total: max(r.Total, r.Charge.Cost), Wake: r.Wake, arrived: t.Mono - int64(r.Waited), wanted: r.Charge.Cost}
 	*rule.TicketOf(&r.Charge) = rule.Ticket{}
 	sh := n.shardOf(r.Charge.Quota)
 	sh.mu.Lock()
@@ -94,6 +95,12 @@ func (n *Node) decide(t rule.Instant, e *entry, r *Request, drawn bool) (decided
 	}
 	if n.Off.Lacks(quota.EndsByOwnClock) {
 		nowMillis = logTimeOnly
+	}
+	if r.Charge.Least > 0 {
+		// The advances of running requests are part of the rest. So the request waits for them, and only one at a time is not covered.
+		w := e.windowlessView(n.book.Load())
+		r.Charge.Cost = min(r.wanted, max(limit-w.Used(), r.Charge.Least))
+		r.Total = r.Charge.Cost
 	}
 	// During a recall, a released slot goes back to the log. Otherwise busy nodes could pass it among themselves while another waits.
 	recalled := !drawn && t.Mono < e.tightUntil && quota.IsSlots(e.id)

@@ -1,6 +1,7 @@
 package allowance
 
 import (
+	"cmp"
 	"time"
 
 	"sluice/limiter/internal/rule"
@@ -139,7 +140,7 @@ func (e *entry) peekWindowless(t rule.Instant, book *quota.Book, c *rule.Charge)
 	if expiryDue || b.RefillDue(t.Millis) {
 		limit = b.AccountAt(t.Millis).Left()
 	}
-	if w.Used()+c.Cost > limit {
+	if w.Used()+cmp.Or(c.Least, c.Cost) > limit {
 		return e.tooLittle(book, &w, limit)
 	}
 	return rule.Verdict{Outcome: rule.Admitted, Limit: c.Rule.Limit, Remaining: max(limit-w.Used()-w.Held-e.held, 0)}

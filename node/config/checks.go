@@ -77,7 +77,6 @@ var checks = []check{
 	{"callers may share a counter", inForce((*Config).chosenFindings)},
 	{"a price is not what it seems", inForce((*Config).priceFindings)},
 	{"a request pays a price that nobody wrote", inForce((*Config).unwrittenPriceFindings)},
-	{"a free call pays the default cost", inForce((*Config).freeCallFindings)},
 	{"a notice never comes", inForce((*Config).shadowNoticeFindings)},
 	{"OpenAI's clients cannot read a refusal", inForce((*Config).openAIErrorFindings)},
 	{"a timeout cuts slow responses", inForce((*Config).timeoutFindings)},

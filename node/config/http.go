@@ -77,7 +77,7 @@ func (c *Config) timeoutFindings() []Finding {
 	if c.DrainFollowsRoutes() {
 		drain = nil
 	}
-	return append(routes.TimeoutFindings(c.Routes, drain), c.paidTimeoutFindings()...)
+	return routes.TimeoutFindings(c.Routes, drain)
 }
 
 func (c *Config) http2Findings() []Finding {

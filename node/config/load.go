@@ -178,6 +178,7 @@ func (c *Config) resolve(path string) error {
 // fillEntries gives the entries of lists their defaults, and replaces each 0 that means a default. If another package replaced such a 0,
 // the configuration would show a value that is not in force.
 func (c *Config) fillEntries() {
+	defer c.fillTimeouts() // they depend on the policies
 	c.CORS.MaxAge = cmp.Or(c.CORS.MaxAge, tomlfile.Duration(authapi.DefaultCORSMaxAge))
 	c.Usage.MaxRowsPerDay = cmp.Or(c.Usage.MaxRowsPerDay, defaultUsage.MaxRowsPerDay)
 	c.Auth.MaxAccountBytes = cmp.Or(c.Auth.MaxAccountBytes, state.DefaultMaxTenantBytes)

@@ -155,7 +155,6 @@ func (v *validator) policies() {
 			v.fail(fmt.Sprintf("limits.policies[%d]", i), "%v", err)
 		}
 	}
-	v.unwrittenTokenPrices()
 	var tooMany *authapi.TooManyPoliciesError
 	if errors.As(authapi.CheckPolicies(limits, list), &tooMany) {
 		last := tooMany.Policies[authapi.MaxCharges-1] // the first that is one too many

@@ -75,75 +75,36 @@ func (c *Config) priceFindings() (found []Finding) {
 			cause, cure, _ := strings.Cut(note, ": ")
 			found = append(found, finding.New(key, fmt.Sprintf("%s (%s): %s", key, p.Name, cause), cure))
 		}
-		found = append(found, c.debtFindings(i, &p, list)...)
 	}
 	return found
 }
 
-// debtFindings names the first route at which neither an advance nor slots bound the debt of a balance. p is the i-th policy.
-func (c *Config) debtFindings(i int, p *policy.Policy, list []route.Route) []Finding {
-	key := fmt.Sprintf("limits.policies[%d]", i)
-	if c.Limits.Policies[i].Algorithm != "balance" || !c.origins.Omitted(key+".hold") {
-		return nil
-	}
-	parents := route.ParentsOf(list)
-	for _, priced := range advice.PricedRoutes(p, list) {
-		name := cmp.Or(c.Routes[priced.Route].Name, c.Routes[priced.Route].Path)
-		bounds := func(other PolicyConfig) bool {
-			return other.Algorithm == "slots" && !other.Shadow && parents.Selects(other.Routes, name)
-		}
-		if !priced.HasHold && !slices.ContainsFunc(c.Limits.Policies, bounds) {
-			return []Finding{finding.New(key+".hold",
-				fmt.Sprintf("%s (%s): hold is not set, so a request at the route %s reserves only %d of the balance. A customer with %d left "+
-					"can run 100 requests at once, and then owes their whole cost", key, p.Name, name, priced.Advance, 100*priced.Advance),
-				`set hold to the cost of a usual response, or limit concurrent requests with a policy that has algorithm = "slots"`)}
+// fillTimeouts gives the routes whose timeouts are omitted their defaults. A route that reads costs waits much longer, because a
+// model may think for minutes, and its work is billed.
+func (c *Config) fillTimeouts() {
+	slow := map[int]bool{}
+	if limits, err := c.apiLimits(); err == nil { // Validate reports the error
+		list := routes.API(c.Routes)
+		for i := range limits.Policies {
+			for _, priced := range advice.PricedRoutes(&limits.Policies[i], list) {
+				slow[priced.Route] = true
+			}
 		}
 	}
-	return nil
+	for i := range c.Routes {
+		c.Routes[i].FillTimeouts(routes.Key(i), c.origins, slow[i])
+	}
 }
 
-// paidTimeoutFindings names the routes at which the default timeout cuts off a response that the customer or the seller still pays for.
-func (c *Config) paidTimeoutFindings() (found []Finding) {
+// unwrittenPriceFindings names the requests that would pay a price that the settings do not have for them.
+func (c *Config) unwrittenPriceFindings() (found []Finding) {
 	limits, err := c.apiLimits()
 	if err != nil {
 		return nil
 	}
 	list := routes.API(c.Routes)
 	for i := range limits.Policies {
-		p := &limits.Policies[i]
-		for _, priced := range advice.PricedRoutes(p, list) {
-			r, key := &c.Routes[priced.Route], routes.Key(priced.Route)
-			if !c.origins.Omitted(key + ".timeout") {
-				continue
-			}
-			loss := fmt.Sprintf("and still pays %d under %s", priced.TimeoutCost, p.Name)
-			if priced.TimeoutCost == 0 {
-				loss = fmt.Sprintf("and %s refunds it, so you pay for the upstream's work", p.Name)
-			}
-			found = append(found, finding.New(key+".timeout",
-				fmt.Sprintf("%s (%s): timeout is not set, so a request without a response gets a 504 after %s, %s", key, cmp.Or(r.Name, r.Path), r.Timeout, loss),
-				`set the route's timeout to the time of your slowest response, such as "10m"`))
-		}
-	}
-	return found
-}
-
-// unwrittenPriceFindings names the requests that would pay a price that nobody has written for them.
-func (c *Config) unwrittenPriceFindings() []Finding {
-	return c.unwrittenPrices(func(*PolicyConfig) bool { return true })
-}
-
-// unwrittenPrices is unwrittenPriceFindings for some of the policies.
-func (c *Config) unwrittenPrices(selects func(*PolicyConfig) bool) (found []Finding) {
-	limits, err := c.apiLimits()
-	if err != nil {
-		return nil
-	}
-	list := routes.API(c.Routes)
-	for i := range limits.Policies {
-		if !selects(&c.Limits.Policies[i]) {
-			continue
-		}
+		found = slices.Concat(found, c.guessedChargeFindings(i), c.unaskedUsageFindings(i, advice.PricedRoutes(&limits.Policies[i], list)))
 		for _, u := range advice.UnwrittenPrices(&limits.Policies[i], list) {
 			if !c.hasWrittenCosts(u) {
 				found = append(found, c.unwrittenPriceFinding(i, u))
@@ -151,6 +112,19 @@ func (c *Config) unwrittenPrices(selects func(*PolicyConfig) bool) (found []Find
 		}
 	}
 	return found
+}
+
+// guessedChargeFindings says so if the i-th policy counts descriptors, and leaves open when Envoy sends them.
+func (c *Config) guessedChargeFindings(i int) []Finding {
+	p, key := &c.Limits.Policies[i], fmt.Sprintf("limits.policies[%d]", i)
+	if p.Charge != "" || !slices.Contains(p.By, string(policy.ByDescriptor)) {
+		return nil
+	}
+	return []Finding{{
+		Setting: key, Refused: true,
+		Cause: fmt.Sprintf("%s (%s): charge is not set, so Sluice cannot tell a request from the cost of one that has been served.", key, p.Name),
+		Cure:  `Write charge = "before", or charge = "after" if Envoy sends the hits after the response`,
+	}}
 }
 
 // hasWrittenCosts reports whether u is about rules whose cost of 1 is written, and not the default.
@@ -170,6 +144,13 @@ func (c *Config) unwrittenPriceFinding(i int, u advice.Unwritten) Finding {
 		where += "at the route " + name + ", "
 		subject += " at " + name
 	}
+	if u.Kind == advice.NoDefault {
+		return Finding{
+			Setting: key, Refused: true, Subject: "no default under " + subject,
+			Cause: where + "a response that states no cost pays only its advance, because cost_default is not set.",
+			Cure:  "Set cost_default to the cost of your most expensive response",
+		}
+	}
 	if u.Kind == advice.GetPaysDefault {
 		return Finding{
 			Setting: key, Refused: true, Subject: "GET under " + subject,
@@ -178,7 +159,7 @@ func (c *Config) unwrittenPriceFinding(i int, u advice.Unwritten) Finding {
 				`rules = [{ methods = ["GET"], cost = 0 }]. If you set methods in the policy instead, all other methods become free`,
 		}
 	}
-	f := Finding{Setting: key + ".prices", Refused: !u.OnlyUntagged, Subject: "other tags under " + subject}
+	f := Finding{Setting: key + ".prices", Refused: true, Subject: "other tags under " + subject}
 	who := "a tag without a row in prices, such as a new model,"
 	if u.OnlyUntagged {
 		who = "a request without a tag"

@@ -156,9 +156,7 @@ timeout = "10m"
 `
 	for _, tt := range []struct{ old, new, want string }{
 		{"", "", "[] []"},
-		{"cost_default = 9", "", "cost_default is not set"},
 		{"cost_default = 9", "prices = [{ cost_default = 9 }]", "[] []"},
-		{"cost_default = 9", "prices = [{ tags = ['a'] }, { cost = 9 }]", "cost_default is not set"},
 		{"cost_per_event = 2", "", "a customer may be able to provoke"},
 		{"cost_per_event = 2", "prices = [{ cost_per_event = 2 }]", "[] []"},
 		{"cost_per_event = 2", "prices = [{ tags = ['a'] }, { cost = 9 }]", "set cost_per_event"},
@@ -227,7 +225,7 @@ func TestPrices_ThatNobodyWrote(t *testing.T) {
 		"a last row has a price":   {[]string{"40] }", "40] }, { cost_per_million = [20, 80] }"}, []string{get}},
 		"a last row has none":      {[]string{"40] }", "40] }, { hold = 5 }"}, []string{tags, get}},
 		"a last fixed price":       {[]string{"40] }", "40] }, { cost = 9 }"}, nil},
-		"a price for every tag":    {[]string{"gpt-4o", "*"}, []string{"warned: other tags under credits at v1", get}},
+		"a price for every tag":    {[]string{"gpt-4o", "*"}, []string{tags, get}},
 		"a tag with an estimate":   {[]string{"cost_per_million = [10, 40]", "cost_default = 5"}, []string{get}},
 		"a tag with a fixed price": {[]string{"cost_per_million = [10, 40]", "cost = 5"}, []string{tags, get}},
 		"no tag_field":             {[]string{`tag_field = "model"`, ""}, []string{tags, get}},
@@ -249,7 +247,7 @@ func TestPrices_ThatNobodyWrote(t *testing.T) {
 		"a child with its parent's price": {
 			[]string{"[[routes]]", "[[routes]]\npath = '/v1/chat'\nparent = 'v1'\n[[routes]]", "40] }", "40] }, { routes = ['v1'], cost = 9 }"}, nil,
 		},
-		"no default cost": {[]string{"cost_default = 20000", ""}, []string{tags}},
+		"no default cost": {[]string{"cost_default = 20000", ""}, []string{tags, "refused: no default under credits at v1"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			live := mustOverlay(t, Default(), strings.NewReplacer(tt.edits...).Replace(wideChat))
@@ -315,15 +313,12 @@ func TestPrices_IncludeUsage(t *testing.T) {
 	}
 }
 
-func TestPrices_WarnOfDebtsTimeoutsAndDoubleBilling(t *testing.T) {
+func TestPrices_WarnOfDoubleBilling(t *testing.T) {
 	t.Parallel()
 	const (
 		hold, timeout, prices = "hold = 4000", `timeout = "30s"`, "cost_per_million = [1000, 3000]"
 		field, cached         = `"usage.completion_tokens"`, `"usage.prompt_tokens_details.cached_tokens"`
 		rules, balance        = `rules = [{ methods = ["POST"] }]`, `algorithm = "balance"`
-		slots                 = "\n[[limits.policies]]\nname = 'parallel'\nalgorithm = 'slots'\nby = ['owner']\nlimit = 10\n"
-		noHold                = "hold is not set, so a request at the route app reserves only 1"
-		noTimeout             = "gets a 504 after 30s, and still pays 5000 under credits"
 	)
 	text := strings.Join([]string{
 		"[[limits.policies]]", `name = "credits"`, `by = ["owner"]`, `routes = ["app"]`, balance, hold, prices,
@@ -335,20 +330,7 @@ func TestPrices_WarnOfDebtsTimeoutsAndDoubleBilling(t *testing.T) {
 		want  string
 	}{
 		"all written":            {nil, ""},
-		"no hold":                {[]string{hold, ""}, noHold},
-		"a hold of 0":            {[]string{hold, "hold = 0"}, ""},
-		"a row's hold":           {[]string{hold, "prices = [{ hold = 9 }]"}, ""},
-		"slots":                  {[]string{hold, "", rules, rules + slots}, ""},
-		"shadow slots":           {[]string{hold, "", rules, rules + slots + "shadow = true"}, noHold},
-		"a quota":                {[]string{hold, "", balance, "limit = 9000\nwindow = 'month'"}, ""},
-		"a free route":           {[]string{hold, "", timeout, "", `["POST"]`, `["POST"], cost = 0`}, ""},
-		"no timeout":             {[]string{timeout, ""}, noTimeout},
-		"a quota's timeout":      {[]string{timeout, "", balance, "limit = 9000\nwindow = 'month'"}, noTimeout},
-		"a rate's timeout":       {[]string{timeout, "", balance, "limit = 9000\nwindow = '1m'"}, ""},
-		"a refund":               {[]string{timeout, "", hold, hold + "\nrefund = ['5xx']"}, "gets a 504 after 30s, and credits refunds it, so you pay"},
-		"a refund and a timeout": {[]string{hold, hold + "\nrefund = ['5xx']"}, ""},
-		"another refund":         {[]string{timeout, "", hold, hold + "\nrefund = ['500']"}, noTimeout},
-		"a parent's timeout":     {[]string{rules, rules + "\n[[routes]]\npath = '/chat'\nparent = 'app'"}, ""},
+		"no hold and no timeout": {[]string{hold, "", timeout, ""}, ""},
 		"cached tokens":          {[]string{field, cached, "3000]", "100]"}, "write -900 in place of 100"},
 		"in a row": {
 			[]string{field, cached, "3000]", "-900]\nprices = [{ tags = ['a'], cost_per_million = [500, 50] }]"}, "write -450 in place of 50",

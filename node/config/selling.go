@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/policy"
 	"sluice/authapi/policy/advice"
 	"sluice/node/config/routes"
 	"sluice/node/internal/finding"
@@ -37,7 +38,7 @@ func (c *Config) openAIErrorFindings() (found []Finding) {
 	list, sold := routes.API(c.Routes), map[int]bool{}
 	for i := range limits.Policies {
 		for _, priced := range advice.PricedRoutes(&limits.Policies[i], list) {
-			sold[priced.Route] = sold[priced.Route] || priced.ReadsUsage
+			sold[priced.Route] = sold[priced.Route] || (priced.ReadsUsage && policy.IsSold(&limits.Policies[i]))
 		}
 	}
 	for i, r := range c.Routes {

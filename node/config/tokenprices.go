@@ -3,13 +3,12 @@ package config
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 
 	"sluice/authapi/policy/advice"
 	"sluice/authapi/policy/price"
-	"sluice/authapi/policy/route"
 	"sluice/node/config/routes"
-	"sluice/node/internal/finding"
 )
 
 // This file has token_prices.
@@ -53,48 +52,21 @@ func (v *validator) tokenPrices(key string, p *PolicyConfig) {
 	}
 }
 
-// unwrittenTokenPrices refuses a policy with token_prices under which a request pays an unwritten price. Stored settings only get a
-// warning, because a node's own routes may have changed since they were applied.
-func (v *validator) unwrittenTokenPrices() {
-	if v.kept {
-		return
-	}
-	for _, f := range v.c.unwrittenPrices((*PolicyConfig).hasSheet) {
-		if f.Refused {
-			v.fail(f.Setting, "%s", f)
-		}
-	}
-}
+// modelPath matches the paths of the APIs whose streams either state their tokens or are asked for them, and the paths above those.
+var modelPath = regexp.MustCompile(`(^|/(completions|messages|responses|embeddings|v\d\w*|(models|deployments)(/[^/]+)?))/?$`)
 
-// freeCallFindings names each route at which calls that the provider does not charge for pay the default cost.
-func (c *Config) freeCallFindings() (found []Finding) {
-	if !slices.ContainsFunc(c.Limits.Policies, func(p PolicyConfig) bool { return p.hasSheet() }) {
-		return nil
-	}
-	limits, err := c.apiLimits()
-	if err != nil {
-		return nil
-	}
-	list := routes.API(c.Routes)
-	matcher, err := route.NewMatcher(list)
-	if err != nil {
-		return nil
-	}
-	named := map[int]bool{} // the cure is the same under all policies
-	for i := range limits.Policies {
-		for _, wide := range advice.WideRoutes(&limits.Policies[i], list, matcher.Routes()) {
-			if named[wide.Route] {
-				continue
-			}
-			named[wide.Route] = true
-			key, name := routes.Key(wide.Route), cmp.Or(c.Routes[wide.Route].Name, c.Routes[wide.Route].Path)
-			cure := fmt.Sprintf(`Give each free path its own route, with parent = %q, exact = true and rules = [{ methods = ["POST"], cost = 0 }]`, name)
-			if wide.MayBeExact {
-				cure += ". If you sell only the route's own path, set exact = true in " + name + " instead"
-			}
-			found = append(found, finding.New(key, fmt.Sprintf("%s (%s): below this route, every POST whose response states no tokens pays the "+
-				"cost_default of %d under %s. That includes calls that providers do not charge for, such as counting tokens, moderations and files.",
-				key, name, wide.Default, limits.Policies[i].Name), cure))
+// unaskedUsageFindings names the routes at which the i-th policy sells tokens, although a chat stream there may not be asked for them.
+func (c *Config) unaskedUsageFindings(i int, priced []advice.PricedRoute) (found []Finding) {
+	for _, at := range priced {
+		r, key := &c.Routes[at.Route], routes.Key(at.Route)
+		mountsWholeAPI := r.StripPrefix && !r.Exact
+		if at.HasSheet && c.origins.Omitted(key+".include_usage") && !mountsWholeAPI && !modelPath.MatchString(r.Path) {
+			found = append(found, Finding{
+				Setting: key, Refused: true,
+				Cause: fmt.Sprintf("%s (%s): %s sells its tokens, but Sluice does not know the API at %s. A chat stream that is not asked for its usage would pay cost_default.",
+					key, cmp.Or(r.Name, r.Path), c.Limits.Policies[i].Name, r.Path),
+				Cure: "Write include_usage = true in the route if it has OpenAI's chat format, and include_usage = false if not",
+			})
 		}
 	}
 	return found

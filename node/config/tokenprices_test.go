@@ -1,6 +1,7 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"reflect"
 	"strings"
@@ -67,6 +68,13 @@ func TestTokenPrices_Check(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			live, err := Default().WithSettings("settings", strings.NewReplacer(tt.edits...).Replace(tokenPolicy+tokenRoutes))
+			if err == nil {
+				for _, f := range live.Config.unwrittenPriceFindings() {
+					if f.Refused {
+						err = errors.Join(err, errors.New(f.String()))
+					}
+				}
+			}
 			if (err != nil) != (tt.refusal != "") || !strings.Contains(fmt.Sprint(err), tt.refusal) {
 				t.Fatalf("got %v, want the refusal %q", err, tt.refusal)
 			}
@@ -98,48 +106,6 @@ func TestTokenPrices_AreShownAsWritten(t *testing.T) {
 	read, err := LoadUnchecked(write(t, shown.String()), nil)
 	if err != nil || !reflect.DeepEqual(read.Limits.Policies, live.Config.Limits.Policies) || !routes.API(read.Routes)[0].IncludeUsageByPath {
 		t.Errorf("the prices do not survive as %s: %v", &shown, err)
-	}
-}
-
-func TestTokenPrices_WarnOfFreeCallsBelowARoute(t *testing.T) {
-	t.Parallel()
-	const (
-		warning, exact = "every POST whose response states no tokens pays the cost_default of 20000 under credits", "set exact = true in v1"
-		child          = "[[routes]]\nname = 'count'\npath = '/v1/count'\nparent = 'v1'\n"
-		free           = "rules = [{ methods = ['POST'], cost = 0 }]"
-		app            = "[[routes]]\nname = 'app'\npath = '/'\nrules = [{ methods = ['*'] }]\n"
-	)
-	for name, tt := range map[string]struct {
-		edits        []string
-		more         string
-		warns, exact bool
-	}{
-		"a prefix":                       {nil, "", true, true},
-		"two policies":                   {nil, strings.Replace(tokenPolicy, "credits", "more", 1), true, true},
-		"an exact route":                 {[]string{`path = "/v1"`, "path = '/v1'\nexact = true"}, "", false, false},
-		"only fields":                    {[]string{sheet, "cost_fields = ['a']", smallRow, ""}, "", false, false},
-		"a free child":                   {nil, child + "exact = true\n" + free, false, false},
-		"a child with a price of 0":      {[]string{"prices = [", "prices = [{ routes = ['count'], cost = 0 }, "}, child + "exact = true", false, false},
-		"a paid child":                   {nil, child + "exact = true", true, false},
-		"a free prefix":                  {nil, child + free, true, false},
-		"a free GET":                     {nil, child + "exact = true\n" + strings.Replace(free, "POST", "GET", 1), true, false},
-		"a free path elsewhere":          {nil, "[[routes]]\npath = '/ping'\nexact = true\nupstream = 'http://127.0.0.1:1'\n" + free, true, true},
-		"a broader route":                {nil, app + "upstream = 'http://127.0.0.1:1'", true, false},
-		"a broader route at one host":    {nil, app + "upstream = 'http://127.0.0.1:1'\nhost = '*.example.com'\nbypasses = ['v1']", true, false},
-		"a broader route to another app": {nil, app + "upstream = 'http://127.0.0.1:3'", true, true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			text := strings.NewReplacer(tt.edits...).Replace(tokenPolicy+tokenRoutes) + tt.more
-			live := mustOverlay(t, Default(), text)
-			found := live.Config.freeCallFindings()
-			got := strings.Join(finding.Texts(found), "\n")
-			if strings.Contains(got, warning) != tt.warns || strings.Contains(got, exact) != tt.exact || len(found) > 1 {
-				t.Errorf("got %q; want a warning: %v, with the advice of an exact route: %v", got, tt.warns, tt.exact)
-			}
-			if len(found) > 0 && found[0].Refused {
-				t.Error("it is an error")
-			}
-		})
 	}
 }
 

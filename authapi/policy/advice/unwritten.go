@@ -1,7 +1,6 @@
 package advice
 
 import (
-	"cmp"
 	"net/http"
 	"slices"
 
@@ -22,6 +21,8 @@ const (
 	OtherTagsPayRule
 	// GetPaysDefault means that a route sells POST requests by their fields, and that a GET of any path below it pays the default cost.
 	GetPaysDefault
+	// NoDefault means that a response which states no cost pays its advance.
+	NoDefault
 )
 
 // Unwritten is a price that a policy charges at a route, although the settings do not name it for those requests.
@@ -61,6 +62,9 @@ func UnwrittenPrices(p *policy.Policy, routes []route.Route) (list []Unwritten) 
 		if u, ok := otherTags(p, r, prices); ok && meantForTags {
 			u.Route = i
 			list = append(list, u)
+		}
+		if prices.LacksDefault() && highestCost(p, r) > 0 {
+			list = append(list, Unwritten{Kind: NoDefault, Route: i})
 		}
 		if cost := defaultOfGet(p, r, prices); cost > 0 {
 			list = append(list, Unwritten{Kind: GetPaysDefault, Route: i, Default: cost})
@@ -105,43 +109,36 @@ func defaultOfGet(p *policy.Policy, r *route.Route, prices *price.List) int64 {
 	return row.DefaultCost(0)
 }
 
-// PricedRoute is a route whose responses state what they cost under an enforced quota or balance.
+// PricedRoute is a route whose responses state what they cost under an enforced policy.
 type PricedRoute struct {
-	Route int // an index
-	// Advance is what a request reserves, without hold_per_kib. HasHold is false if that is only the route's cost.
-	Advance int64
-	HasHold bool
-	// TimeoutCost is what a request pays if the gateway responds with 504.
-	TimeoutCost int64
-	ReadsUsage  bool // see [price.ReadsUsage]
+	Route      int  // an index
+	ReadsUsage bool // see [price.ReadsUsage]
+	HasSheet   bool // one of its prices is a [price.Sheet]
 }
 
 // PricedRoutes returns the priced routes of a valid policy.
 func PricedRoutes(p *policy.Policy, routes []route.Route) (list []PricedRoute) {
 	table := policy.PriceTable(p)
-	if table == nil || p.Shadow || !policy.IsSold(p) {
+	if table == nil || p.Shadow || !table.ReadsAnswers {
 		return nil
 	}
 	for i := range routes {
-		r := &routes[i]
-		var cost int64
-		for _, rule := range policy.RulesOf(r) {
-			if chargesRule(p, rule) {
-				cost = max(cost, rule.Cost, 1)
-			}
+		name := policy.RouteName(&routes[i])
+		if prices := table.At(name); prices.ReadsCost() && policy.HasRoute(p, name) && highestCost(p, &routes[i]) > 0 {
+			list = append(list, PricedRoute{Route: i, ReadsUsage: price.ReadsUsage(prices.AllFields), HasSheet: price.HasSheet(prices.AllFields)})
 		}
-		row := table.At(policy.RouteName(r)).Untagged // no tag is known before the response
-		if cost == 0 || row.Finder == nil || !policy.HasRoute(p, policy.RouteName(r)) {
-			continue
-		}
-		priced := PricedRoute{Route: i, Advance: cmp.Or(row.Hold, p.Hold, cost), HasHold: cmp.Or(row.Hold, p.Hold, p.HoldPerKiB) > 0}
-		priced.ReadsUsage = price.ReadsUsage(row.Finder)
-		if !policy.Refunds(p, http.StatusGatewayTimeout) {
-			priced.TimeoutCost = max(row.DefaultCost(priced.Advance), cost)
-		}
-		list = append(list, priced)
 	}
 	return list
+}
+
+// highestCost returns the highest cost of the route's rules that the policy charges, or 0 if it charges none.
+func highestCost(p *policy.Policy, r *route.Route) (cost int64) {
+	for _, rule := range policy.RulesOf(r) {
+		if chargesRule(p, rule) {
+			cost = max(cost, rule.Cost, 1)
+		}
+	}
+	return cost
 }
 
 // chargesRule reports whether the policy charges some of a rule's requests.

@@ -107,6 +107,9 @@ func Compile(s Source) (*Finder, error) {
 		if err := s.Tokens.check(m.fields, m.prices); err != nil {
 			return nil, err
 		}
+		for i := range m.fields {
+			m.fields[i] = slices.DeleteFunc(m.fields[i], onceSurcharged)
+		}
 		m.sheet, m.perEvent = new(*s.Tokens), cmp.Or(m.perEvent, s.Tokens.Output)
 	}
 	return m, nil

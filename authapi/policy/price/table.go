@@ -106,6 +106,19 @@ type List struct {
 	Untagged *Price   // the first row without tags, or else the policy's own price
 	// AllFields finds the fields of all these prices, because the tag may come after them.
 	AllFields *Finder
+	// Highest is the greatest default cost or fixed price among them. It is 0 unless one of them has a default cost.
+	Highest int64
+}
+
+// ReadsCost reports whether one of the prices reads the cost from the answer.
+func (l *List) ReadsCost() bool {
+	return l.Untagged.Finder != nil || slices.ContainsFunc(l.Tagged, func(p *Price) bool { return p.Finder != nil })
+}
+
+// LacksDefault reports whether one of the prices reads the cost from the answer, and has no default cost.
+func (l *List) LacksDefault() bool {
+	lacks := func(p *Price) bool { return p.Finder != nil && p.Finder.fallback == 0 }
+	return lacks(l.Untagged) || slices.ContainsFunc(l.Tagged, lacks)
 }
 
 // ByModel reports whether the policy has a [Sheet]. The model then chooses among its prices; see [AllowsModel].
@@ -256,8 +269,11 @@ func pricesAt(all []*Price, route string, parents map[string]string) []*Price {
 func (t *Table) newList(prices []*Price) *List {
 	l := &List{AllFields: &Finder{readsModel: t.byModel}}
 	seen := map[string]bool{}
+	var fixed int64
 	for _, p := range prices {
+		fixed = max(fixed, p.CostOr(0))
 		if p.Finder != nil {
+			l.Highest = max(l.Highest, p.Finder.fallback)
 			l.AllFields.pricesEvents = l.AllFields.pricesEvents || p.Finder.pricesEvents // for Prepare
 			l.AllFields.sheet = cmp.Or(l.AllFields.sheet, p.Finder.sheet)                // all sheets read the same fields
 			for _, path := range slices.Concat(p.Finder.fields...) {
@@ -272,6 +288,9 @@ func (t *Table) newList(prices []*Price) *List {
 			break
 		}
 		l.Tagged = append(l.Tagged, p)
+	}
+	if l.Highest > 0 {
+		l.Highest = max(l.Highest, fixed)
 	}
 	return l
 }

@@ -39,6 +39,8 @@ type Charge struct {
 	Bucket BucketID
 	Rule   Rule
 	Cost   int64 // in units, at least 1
+	// Least lets a balance that has less than Cost, but at least this, admit the charge with all that it has. Cost is then lowered.
+	Least int64
 	// Quota is set if the limit is a quota. The cluster's log then keeps its count, from State.Quotas on.
 	Quota QuotaID
 	// Tenant is the customer whose request this is. It decides whose requests are refused if memory is full. All charges to one

@@ -142,11 +142,23 @@ func fill[T comparable](field *T, value T) {
 	}
 }
 
-// Fill gives the settings that the entry omits their defaults. key is the entry's place in the configuration.
+// FillTimeouts is Fill for the timeouts, which depend on whether a policy reads costs at the route. Live settings can change that
+// for a route of the node's file, so it replaces an earlier default.
+func (r *Entry) FillTimeouts(key string, origins *tomlfile.Origins, readsCosts bool) {
+	if r.Timeout == 0 || origins.Omitted(key+".timeout") {
+		r.Timeout = defaultTimeout
+		if readsCosts {
+			r.Timeout = tomlfile.Duration(ShippedTimeout)
+		}
+	}
+	if r.IdleTimeout == 0 || origins.Omitted(key+".idle_timeout") {
+		r.IdleTimeout = r.Timeout
+	}
+}
+
+// Fill gives the other settings that the entry omits their defaults. key is the entry's place in the configuration.
 func (r *Entry) Fill(key string, origins *tomlfile.Origins) {
 	fill(&r.ConnectTimeout, defaultConnectTimeout)
-	fill(&r.Timeout, defaultTimeout)
-	fill(&r.IdleTimeout, r.Timeout)
 	fill(&r.MaxBodyBytes, defaultMaxBodyBytes)
 	fill(&r.MaxRequests, defaultMaxRequests)
 	fill(&r.MaxFails, defaultMaxFails)
