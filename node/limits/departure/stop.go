@@ -73,7 +73,8 @@ func (d *Departure) phaseOut(ctx context.Context, lim *limiter.Limiter, latest t
 	case lim == nil || lim.StandIns().Away():
 		return errors.New("it has not finished its start, so it cannot hand over its counts")
 	}
-	needed, left := from.Add(window+time.Second).Sub(d.clock()), time.Until(latest)
+	tail := window / 16 // a sliding window counts its oldest sixteenth in full
+	needed, left := from.Add(window+tail+time.Second).Sub(d.clock()), time.Until(latest)
 	if err := d.linger(ctx, min(needed, left)); err != nil {
 		return err
 	}
