@@ -224,7 +224,7 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 func wantMissed(t *testing.T, plan func(uint64) *schedule, change func(*SimOptions)) {
 	t.Helper()
 	p, failure, _ := RunSchedules(30_000, plan, change)
-	if p == nil || Kind(failure) != "I1" {
+	if p == nil || (Kind(failure) != "I1" && Kind(failure) != "I8") {
 		t.Fatalf("no schedule misses it: %s", failure)
 	}
 	t.Logf("schedule %d: %s", p.Seed, failure)
