@@ -33,7 +33,7 @@ func younger(at time.Time, retentionMillis int64) bool {
 func wantKeys(t *testing.T, c *harness.Cluster, status int, keys ...string) {
 	t.Helper()
 	for _, key := range keys {
-		harness.Must(t, c.URLs[0], harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Key: key, Address: harness.NewAddress()}, status)
+		harness.Must(t, c.URLs[0], whoHas(key), status)
 	}
 }
 
@@ -53,6 +53,7 @@ func (d *level8Data) check(t *testing.T, c *harness.Cluster) {
 	for _, credential := range []string{"Token " + d.ChatKey, "Basic " + base64.StdEncoding.EncodeToString([]byte("git:"+d.ChatKey))} {
 		wantLimit(harness.Request{Header: map[string]string{
 			"Authorization": credential, "X-Forwarded-Method": "GET", "X-Forwarded-Host": "eu.files.example", "X-Forwarded-Uri": "/files/a",
+			"X-Forwarded-Site": "eu.files.example",
 		}}, "88")
 	}
 	harness.Must(t, c.URLs[0], harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Key: d.ChatKey, Address: "2001:db8:131e::1"}, http.StatusForbidden)

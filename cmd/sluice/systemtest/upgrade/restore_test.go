@@ -18,7 +18,7 @@ func revokeAndRestore(c harness.Control, node int, key, backup string) {
 	wantKeyRefused(c.T, c.URLs[node-1], key)
 	c.Run(node, "restore", backup, "--force", "--yes-replace", c.ClusterID(node))
 	wantSameContents(c, fmt.Sprintf("after the restore at node%d", node))
-	harness.Everywhere(c.T, c.Cluster, harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Key: key, Address: harness.NewAddress()}, http.StatusOK)
+	harness.Everywhere(c.T, c.Cluster, whoHas(key), http.StatusOK)
 }
 
 // restoreIntoThree lets two nodes join the node of openArchive, and restores the release's backup again.
@@ -28,7 +28,7 @@ func restoreIntoThree(c harness.Control, keys releaseData) {
 	c.Voters(1, 3)
 	revokeAndRestore(c, 2, keys.Live, filepath.Join(c.Dir, "state.backup"))
 	for _, key := range keys.Others {
-		harness.Must(c.T, c.URLs[2], harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Key: key, Address: harness.NewAddress()}, http.StatusOK)
+		harness.Must(c.T, c.URLs[2], whoHas(key), http.StatusOK)
 	}
 	wantKeyRefused(c.T, c.URLs[2], keys.Revoked)
 }
