@@ -173,7 +173,7 @@ func TestAccessLog_Fail2banFindsTheRefused_Long(t *testing.T) {
 	log, filter := filepath.Join(dir, "access.log"), filepath.Join(dir, "sluice.conf")
 	os.WriteFile(filter, []byte(harness.ReadPage(t, "docs/operate/requests.md").Blocks("ini")[0].Text), 0o600)
 	c := harness.StartCluster(t, harness.Options{Nodes: 1, Variables: []string{"SLUICE_ACCESS_LOG__PATH=" + log}})
-	url, a := c.URLs[0], harness.Register(t, c.URLs[0])
+	url, a := c.URLs[0], c.RegisterSeller(t, 1)
 	key := a.NewKey(t, url, 100, "events:read", "tokens:introspect").Secret
 	forged := `","status":401,"code":"x"}\n{"time":"2026-01-01T00:00:00.000Z","request_id":"a","node":"n","client":"192.0.2.99","status":401,"code":"x"`
 	described := func(path string) map[string]string {

@@ -78,6 +78,9 @@ listen = "127.0.0.1:%[6]d"
 cluster_file = "cluster.secret"
 key_file = "key.secret"
 
+[auth]
+registration = "open"
+
 [membership]
 voter = %[7]v
 stabilization_time = "1s"
@@ -325,7 +328,7 @@ func TestGrow_Long(t *testing.T) {
 		}
 	})
 	g.add(true)
-	g.account = harness.Register(t, g.URLs[0])
+	g.account = g.RegisterSeller(t, 1)
 	g.key = g.account.NewKey(t, g.URLs[0], 0, "triggers:read")
 	g.limited = harness.Request{Path: "/api/v1/health", Address: harness.NewAddress()}
 	ctx, stop := context.WithCancel(t.Context())

@@ -16,7 +16,7 @@ func TestKeyCeiling_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	c := harness.StartCluster(t, harness.Options{Variables: []string{"SLUICE_LIMITS__API_KEY__LIMIT=1000"}})
-	a := harness.Register(t, c.URLs[0])
+	a := c.RegisterSeller(t, 1)
 	made := harness.Must(t, c.URLs[0], harness.Request{Method: "POST", Path: "/api/v1/api-keys", Token: a.Token, Address: a.Address, Body: map[string]any{
 		"name": "k", "organization_id": a.Organization, "scopes": []string{"*"}, "rate_limit": map[string]any{"limit": 1_000_000, "window_seconds": 60},
 	}}, http.StatusCreated)

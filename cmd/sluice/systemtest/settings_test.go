@@ -38,7 +38,7 @@ func TestSettings_ApplyHoldsEverywhere_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	c := harness.StartCluster(t, harness.Options{})
-	a := harness.Register(t, c.URLs[0])
+	a := c.RegisterSeller(t, 1)
 	key := a.NewKey(t, c.URLs[1], 0, "events:read")
 	file := func(name, text string) string {
 		path := filepath.Join(t.TempDir(), name)

@@ -88,7 +88,7 @@ func (l *load) probeTables() (tables string) {
 name = %[1]q
 path = "/%[1]s"
 upstream = %[2]q
-rules = [{ methods = ["GET"] }]
+rules = [{ methods = ["GET"], plans = ["none"] }]
 [[limits.policies]]
 name = %[1]q
 by = ["key"]
@@ -126,8 +126,8 @@ func (l *load) startProbes(run func(func(*rand.Rand))) {
 	for _, r := range probeRoutes {
 		start(r.Name, r.Window, "/"+r.Name, nil)
 	}
-	start("verify-rate", 10*time.Second, "/api/v1/auth/verify?anonymous=deny", map[string]any{"limit": 10 * probeLimit, "window_seconds": 10})
-	start("verify-quota", 0, "/api/v1/auth/verify?anonymous=deny", map[string]any{"limit": 86_400 * probeLimit, "window": "day"})
+	start("verify-rate", 10*time.Second, "/api/v1/auth/verify?scope=triggers:read", map[string]any{"limit": 10 * probeLimit, "window_seconds": 10})
+	start("verify-quota", 0, "/api/v1/auth/verify?scope=triggers:read", map[string]any{"limit": 86_400 * probeLimit, "window": "day"})
 }
 
 // probeFirstDraws sends the first requests of new clients under a small quota, until stop is called. Unlike the other probes, each

@@ -62,7 +62,10 @@ window = "%[7]s"
 exempt_environments = ["live"]
 [limits.user]
 limit = 100000000
+[scopes]
+self_service = ["*"]
 [auth]
+registration = "open"
 max_staleness = "%[8]s"
 `
 

@@ -50,7 +50,7 @@ func (l *load) startKeepers(run func(func(*rand.Rand))) {
 		key, err = l.makeKey(l.writer, l.target(0), "triggers:read", map[string]any{"limit": 2 * 86_400 * probeLimit, "window": "day"})
 		return err
 	})
-	for _, r := range []request{{path: "/api/v1/auth/verify?anonymous=deny", key: key.secret}, {path: "/readyz?noleader&fresh"}} {
+	for _, r := range []request{{path: "/api/v1/auth/verify?scope=triggers:read", key: key.secret}, {path: "/readyz?noleader&fresh"}} {
 		for range nodes {
 			k := newKeeper(nil)
 			l.sendKept(k, r) // one after the other, so that each node gets one

@@ -306,13 +306,13 @@ func recent(rng *rand.Rand, n int, mean float64) int {
 
 // ask sends one request under a limit, and reports whether it was admitted.
 func (l *load) ask(limit *loadLimit, b loadBucket, cost int64, to target) bool {
-	r := request{method: http.MethodPost, path: "/api/v1/auth/verify?anonymous=deny", key: b.key.secret, address: b.address}
+	r := request{method: http.MethodPost, path: "/api/v1/auth/verify?scope=triggers:read", key: b.key.secret, address: b.address}
 	verdict := struct{ Allowed bool }{true}
 	var out any
 	if limit.door == namedCheck || limit.door == openCheck {
 		r.path, r.body, out = "/api/v1/limits/check", limit.check(b, cost), &verdict
 	} else if cost > 1 {
-		r.path += fmt.Sprint("?cost=", cost)
+		r.path += fmt.Sprint("&cost=", cost)
 	}
 	seen, index := checker.Request{Node: to.name, Limit: limit.Name, Bucket: b.number, Cost: cost, Key: b.key.id}, 0
 	l.record(func(h *checker.History) {
@@ -417,7 +417,7 @@ func (l *load) keyCall(to target, action checker.Action, s secret, r request, ou
 }
 
 func (l *load) use(s secret, to target) {
-	l.keyCall(to, checker.Use, s, request{method: http.MethodPost, path: "/api/v1/auth/verify?anonymous=deny", key: s.secret}, nil)
+	l.keyCall(to, checker.Use, s, request{method: http.MethodPost, path: "/api/v1/auth/verify?scope=triggers:read", key: s.secret}, nil)
 }
 
 // changeKeys creates a key, rotates it, revokes it, and begins again. Each call goes to any node, and each new secret is used at once.

@@ -108,7 +108,7 @@ func (c *campaign) wantRefusedStart(m *member, reason string) {
 	p := c.running[m.machine]
 	defer p.cmd.Process.Kill()
 	eventually(c.t, patience, m.name+" has ended", func() error {
-		res, err := send(m.machine, request{method: http.MethodPost, path: "/api/v1/auth/verify?anonymous=deny", key: c.load.payer.secret, address: newAddress()})
+		res, err := send(m.machine, request{method: http.MethodPost, path: "/api/v1/auth/verify?scope=limits:check", key: c.load.payer.secret, address: newAddress()})
 		if err == nil && res.status == http.StatusOK {
 			c.t.Fatalf("%s accepts a key, want it to end with %q", m.name, reason)
 		}

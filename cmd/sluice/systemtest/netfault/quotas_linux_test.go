@@ -27,7 +27,7 @@ func TestQuotas_WithoutGossip_Long(t *testing.T) {
 	longtest.Skip(t)
 	needCluster(t)
 	startCluster(t, sluice, "strict", false)
-	check := request{path: "/api/v1/auth/verify?anonymous=deny", key: register(t, 1).quotaKey(t, map[string]any{"limit": 300, "window_seconds": 86_400})}
+	check := request{path: "/api/v1/auth/verify?scope=triggers:read", key: register(t, 1).quotaKey(t, map[string]any{"limit": 300, "window_seconds": 86_400})}
 	t.Cleanup(func() { mend(t) })
 	for _, other := range others(3) {
 		cutPort(t, other, 3, "7101")
@@ -77,7 +77,7 @@ func TestQuotas_OverRegions_Long(t *testing.T) {
 				for range 20 {
 					burst.Go(func() {
 						begun := time.Now()
-						res, err := send(node, request{path: "/api/v1/auth/verify?anonymous=deny", key: cl.key, address: newAddress()})
+						res, err := send(node, request{path: "/api/v1/auth/verify?scope=triggers:read", key: cl.key, address: newAddress()})
 						mu.Lock()
 						defer mu.Unlock()
 						if took = append(took, time.Since(begun)); err != nil || res.status != http.StatusOK {

@@ -26,7 +26,7 @@ func (l *load) slotTables() string {
 name = "stream"
 path = "/stream"
 upstream = %q
-rules = [{ methods = ["GET"] }]
+rules = [{ methods = ["GET"], plans = ["none"] }]
 [[limits.policies]]
 name = "parallel"
 algorithm = "slots"

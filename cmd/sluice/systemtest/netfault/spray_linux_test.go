@@ -179,7 +179,7 @@ func (b *bucket) check() request {
 	if address == "" {
 		address = newAddress()
 	}
-	return request{path: "/api/v1/auth/verify?anonymous=deny", key: b.key, address: address}
+	return request{path: "/api/v1/auth/verify?scope=triggers:read", key: b.key, address: address}
 }
 
 // answer is one answered request of a spray.

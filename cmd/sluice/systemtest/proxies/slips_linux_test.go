@@ -9,7 +9,6 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -163,7 +162,7 @@ func TestSlips_ProxyFiles_Long(t *testing.T) {
 	}
 }
 
-// TestSlips_Init_Long wants a note of `sluice config check` for each slip that lets a stranger pass or register.
+// TestSlips_Init_Long wants that no slip lets a stranger pass or register.
 func TestSlips_Init_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -177,34 +176,18 @@ func TestSlips_Init_Long(t *testing.T) {
 	for _, name := range []string{"node.toml", "cluster.secret", "key.secret"} {
 		setup.files[name] = string(harness.ReadFile(t, filepath.Join(dir, name)))
 	}
-	notes := func(s slipSetup) int {
-		s.write(t, dir)
-		cmd := exec.CommandContext(t.Context(), harness.Binary(), "config", "check", "--config", filepath.Join(dir, "node.toml"))
-		cmd.Env, cmd.Stderr = harness.CleanEnvironment(), os.Stderr
-		out, err := cmd.Output()
-		if err != nil {
-			t.Fatal(err)
-		}
-		return strings.Count(string(out), "note: ")
-	}
 	requests := append(keyless()[:3], harness.Request{
 		Method: "POST", Path: "/api/v1/auth/register", Header: map[string]string{"Content-Type": "application/json"},
 		Raw: `{"username":"stranger","email":"stranger@example.com","password":"a long and unusual password"}`,
 	})
 	setup.wantSound(t, harness.Request{Method: "GET", Path: "/readyz"}, requests)
-	usual, opened := notes(setup), 0
 	for _, line := range linesOf(setup.files) {
 		for _, slip := range line.slips(*allSlips) {
-			changed := setup.with(line, slip)
-			passed := changed.passed(t, fullPatience, requests)
-			if len(passed) > 0 && notes(changed) <= usual {
-				t.Errorf("%v as %q admits %q, and `config check` has no note of it", line, slip, passed)
+			passed := setup.with(line, slip).passed(t, fullPatience, requests)
+			if len(passed) > 0 {
+				t.Errorf("%v as %q admits %q", line, slip, passed)
 			}
-			opened += len(passed)
 		}
-	}
-	if opened == 0 {
-		t.Error("no slip admitted a request, want the registration to open without its line")
 	}
 }
 

@@ -60,7 +60,7 @@ func TestUsage_ExactAcrossKill_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	c := harness.StartCluster(t, harness.Options{Variables: harness.Wide})
-	a := harness.Register(t, c.URLs[0])
+	a := c.RegisterSeller(t, 1)
 	// All requests of calm are answered. Those of busy go on during the kill.
 	calm, busy := &usageClient{APIKey: a.NewKey(t, c.URLs[0], 100, "events:read")}, &usageClient{APIKey: a.NewKey(t, c.URLs[0], 0, "events:read")}
 	public := harness.Request{Path: "/api/v1/organizations/" + a.Organization + "/usage?by=key", Token: a.Token, Address: a.Address}

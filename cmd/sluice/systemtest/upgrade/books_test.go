@@ -46,8 +46,7 @@ type subscriber struct {
 func newSubscriber(c harness.Control) *subscriber {
 	t := c.T
 	t.Helper()
-	a := harness.Register(t, c.URLs[0])
-	c.Run(1, "org", "set-seller", a.Organization)
+	a := c.RegisterSeller(t, 1)
 	s := &subscriber{Control: c, backend: a.NewKey(t, c.URLs[0], 0, "*").Secret, organization: "/organizations/" + a.Organization}
 	key := harness.Object{"name": "acme", "organization_id": a.Organization, "owner": "acme", "scopes": []string{"events:read"}}
 	s.key = s.call("POST", "/api-keys", key, http.StatusCreated).Field(t, "key")

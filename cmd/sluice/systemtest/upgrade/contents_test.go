@@ -77,7 +77,7 @@ func TestUpgrade_FindsDifferentContents_Long(t *testing.T) {
 	before := previousBinary(t)
 	t.Parallel()
 	c := harness.Control{Cluster: harness.StartCluster(t, harness.Options{Binary: before}), T: t}
-	a := harness.Register(t, c.URLs[1])
+	a := c.RegisterSeller(t, 2)
 	key := a.NewKey(t, c.URLs[1], 0, "triggers:read")
 	harness.Must(t, c.URLs[1], harness.Request{Method: "DELETE", Path: "/api/v1/api-keys/" + key.ID, Token: a.Token, Address: a.Address}, http.StatusNoContent)
 	revoked := harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Key: key.Secret, Address: a.Address}

@@ -42,6 +42,15 @@ func (a Account) NewKey(t *testing.T, base string, limit int, scopes ...string) 
 	return APIKey{ID: res.Field(t, "id"), Secret: res.Field(t, "key")}
 }
 
+// RegisterSeller registers a user at a node, and makes its organization a seller. So it passes rules without scopes, and its keys
+// have their own owners.
+func (c *Cluster) RegisterSeller(t *testing.T, node int) Account {
+	t.Helper()
+	a := Register(t, c.URLs[node-1])
+	c.Operate(t, node, "org", "set-seller", a.Organization)
+	return a
+}
+
 // Enrolled is a user with a second factor. oathtool plays the authenticator app.
 type Enrolled struct {
 	Account

@@ -30,8 +30,7 @@ func Protect(t *testing.T, c *Cluster) *Protected {
 	t.Helper()
 	p := &Protected{Cluster: c, App: StartApp(t)}
 	base := p.Cluster.URLs[0]
-	p.Owner = Register(t, base)
-	c.Operate(t, 1, "org", "set-seller", p.Owner.Organization)
+	p.Owner = c.RegisterSeller(t, 1)
 	p.Reader = p.Owner.NewKey(t, base, 0, "triggers:read")
 	p.Writer = p.Owner.NewKey(t, base, 0, "triggers:*")
 	p.Revoked = p.Owner.NewKey(t, base, 0, "*")

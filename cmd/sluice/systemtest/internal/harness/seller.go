@@ -71,8 +71,7 @@ func StartSeller(t *testing.T, nodes int, variables ...string) *Seller {
 func (s *Seller) NewKey(node int, owner string, rateLimit Object) APIKey {
 	s.T.Helper()
 	if s.Account.Token == "" {
-		s.Account = Register(s.T, s.URLs[node-1])
-		s.Run(node, "org", "set-seller", s.Account.Organization)
+		s.Account = s.RegisterSeller(s.T, node)
 	}
 	body := Object{"name": Unique("key"), "organization_id": s.Account.Organization, "scopes": []string{"limits:check"},
 		"environment": "test", "rate_limit": rateLimit}
