@@ -197,7 +197,8 @@ func TestBalancers_RefuseOnlyChecks_Long(t *testing.T) {
 			url := b.start(t, harness.TodaysFiles, s.cluster.URLs)
 			user := harness.Register(t, url)
 			token := harness.Must(t, url, user.SignInWith(user.Password, ""), http.StatusOK).Field(t, "token")
-			harness.Must(t, url, harness.Request{Path: verify, Token: token}, http.StatusOK)
+			harness.Must(t, url, harness.Request{Path: "/api/v1/auth/me", Token: token}, http.StatusOK)
+			harness.Must(t, url, harness.Request{Path: verify + "?anonymous=deny", Key: s.reader}, http.StatusOK)
 			harness.Must(t, url, harness.Request{Path: verify + "?scope=products:write", Key: s.writer}, http.StatusOK)
 			harness.Must(t, url, harness.Request{Path: verify + "?scope=products:write", Key: s.reader}, http.StatusForbidden)
 			harness.Must(t, url, harness.Request{Path: verify + "/envoy/open"}, http.StatusOK)
@@ -238,7 +239,7 @@ func TestBalancers_AreNamedAsTheCause_Long(t *testing.T) {
 		noted           bool // in the status, which keeps it for the later cases
 	}{
 		{"the balancer refuses", today, old, http.StatusForbidden, "unchecked", false},
-		{"nothing refuses", old, old, http.StatusOK, "path_lost", false},
+		{"the node refuses a check without described=1", old, old, http.StatusForbidden, "path_lost", true},
 		{"the node refuses", old, today, http.StatusForbidden, "path_lost", true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
