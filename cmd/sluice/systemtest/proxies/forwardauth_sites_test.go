@@ -28,7 +28,7 @@ const (
 	// At apiHost, only Writer passes, and has no credits for /paid. freeHost takes any key, and wwwHost needs none.
 	hostRoutes = `SLUICE_ROUTES=[
 		{ name = "api", host = "api.example.com", path = "/", rules = [{ methods = ["*"], scopes = ["triggers:write"] }] },
-		{ name = "paid", host = "api.example.com", path = "/paid", rules = [{ methods = ["*"] }] },
+		{ name = "paid", host = "api.example.com", path = "/paid", bypasses = ["api"], rules = [{ methods = ["*"] }] },
 		{ name = "free", host = "free.example.com", path = "/", rules = [{ methods = ["*"] }] },
 		{ name = "www", host = "www.example.com", path = "/", rules = [{ methods = ["*"], anonymous = true }] }]`
 	hostPolicies = `SLUICE_LIMITS__POLICIES=[{ name = "credits", algorithm = "balance", by = ["key"], routes = ["paid"] }]`

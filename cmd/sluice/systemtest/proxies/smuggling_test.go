@@ -60,7 +60,7 @@ func TestSmuggling_Nginx_Long(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := harness.StartCluster(t, harness.Options{Variables: []string{"SLUICE_LIMITS__ANONYMOUS__LIMIT=1000000", "SLUICE_HTTP__READ_TIMEOUT=1s"}})
+	c := harness.StartCluster(t, harness.Options{Variables: []string{"SLUICE_LIMITS__ANONYMOUS__LIMIT=1000000", "SLUICE_HTTP__READ_TIMEOUT=1s", "SLUICE_ROUTES_DEFAULT=allow"}})
 	url := harness.StartProxy(t, c, "nginx.conf", func(dir, config string) *exec.Cmd {
 		return exec.Command(program, "-p", dir, "-c", config, "-e", filepath.Join(dir, "error.log"), "-g", "daemon off;")
 	})
@@ -101,7 +101,8 @@ func TestSmuggling_Nginx_Long(t *testing.T) {
 		slots <- struct{}{}
 		all.Go(func() {
 			defer func() { <-slots }()
-			got, err := rawStatuses(address, smuggled.Raw)
+			// The corpus needs a check that admits a visitor, so it must name a path.
+			got, err := rawStatuses(address, strings.Replace(smuggled.Raw, "/api/v1/auth/verify HTTP", "/api/v1/auth/verify/envoy/a HTTP", 1))
 			switch {
 			case err != nil:
 				t.Errorf("%s: %v", smuggled.Name, err)
