@@ -23,7 +23,7 @@ func startTokenNode(t *testing.T) (p *harness.Protected, token string) {
 	p = harness.Protect(t, harness.StartCluster(t, harness.Options{Nodes: 1, Variables: variables}))
 	token = issuer.Token(issuertest.M{"padding": strings.Repeat("a", 1000)})
 	harness.Eventually(t, harness.ReadyWithin, "the node has the issuer's keys", func() error {
-		res, err := harness.Send(p.Cluster.URLs[0], harness.Request{Path: "/api/v1/auth/verify", Token: token})
+		res, err := harness.Send(p.Cluster.URLs[0], harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Token: token})
 		if err == nil && res.Status != http.StatusOK {
 			err = fmt.Errorf("got %v, want 200", res)
 		}

@@ -47,7 +47,7 @@ func TestProxyProtocol_HAProxy_Long(t *testing.T) {
 			passed := func(address string, n int) int {
 				count := 0
 				for i := range n {
-					req, err := http.NewRequest("GET", url+"/api/v1/auth/verify", http.NoBody)
+					req, err := http.NewRequest("GET", url+"/api/v1/health", http.NoBody)
 					if err != nil {
 						t.Fatal(err)
 					}
