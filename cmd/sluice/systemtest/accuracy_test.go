@@ -55,6 +55,7 @@ func benchAccuracy(t *testing.T, c *harness.Cluster, args ...string) (report ben
 	t.Helper()
 	html := filepath.Join(t.TempDir(), "report.html")
 	args = append([]string{"bench", "accuracy", "--json", "--target", strings.Join(c.URLs, ","), "--limit", "10", "--requests", "300", "--deadline", "1m", "--html", html}, args...)
+	args = append(args, "--admin", harness.NodeSetting(t, c, 1, "admin"))
 	run := exec.CommandContext(t.Context(), harness.Binary(), args...)
 	run.Env = harness.CleanEnvironment()
 	var stderr harness.LockedBuffer
