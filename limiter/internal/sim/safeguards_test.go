@@ -183,7 +183,8 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 			} else if s&(rule.EndInheritedLoans|rule.WaiveListedOnly) != 0 {
 				plan = inheritSchedule
 			}
-			wantMissed(t, plan, func(o *SimOptions) { o.Unsafely = SwitchOff(s) })
+			level15 := s == rule.NoHandBackToOverflow // no schedule is known that needs it under strict windows
+			wantMissed(t, plan, func(o *SimOptions) { o.Unsafely, o.Level15 = SwitchOff(s), level15 })
 		})
 	}
 	for name, change := range map[string]func(*SimOptions){
