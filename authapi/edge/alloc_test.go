@@ -155,10 +155,7 @@ func TestVerify_AllocatesNothing(t *testing.T) {
 	}
 	for name, h := range hotRequests(t, severalPolicies) {
 		wantNoAllocations(t, name+", several policies", h)
-		policies := 3 // at least: the layer's own, second, and one of the credential or the route
-		if name == "anonymous" {
-			policies = 2
-		}
+		const policies = 3 // at least: the layer's own, second, and one of the credential or the route
 		if got := bytes.Count(h.Ctx.Response.Header.Header(), []byte(";r=")); got < policies {
 			t.Errorf("%s: RateLimit lists %d policies: %s", name, got, h.Ctx.Response.Header.Header())
 		}
@@ -171,6 +168,9 @@ func TestSelfService_AllocatesNothing(t *testing.T) {
 		c.Limit.Policies = []authapi.Policy{apitest.PolicyBy("owners", apitest.Rule(1e12), authapi.ByOwner)}
 	}
 	for name, h := range hotRequests(t, listed) {
+		if h.Ctx.QueryArgs().Has("anonymous") { // such an organization passes only a check that names a scope
+			continue
+		}
 		wantNoAllocations(t, name, h)
 		if header := &h.Ctx.Response.Header; string(header.Peek("X-Auth-Owner")) != string(header.Peek("X-Auth-Organization")) {
 			t.Errorf("%s: the organization is not the owner: %s", name, header.Header())

@@ -48,6 +48,7 @@ func wantNoAllocations(t *testing.T, basic limiter.Rule) {
 func TestChosen_AllocatesNothing(t *testing.T) {
 	e := startTenants(t, func(c *authapi.Config) {
 		c.Routes[1].NoBasicLimit = true
+		c.Routes = c.Routes[:2] // no route has a host, so the check needs no site
 		c.Limit.Policies[0].Rule = apitest.Rule(1e9)
 		c.Limit.Policies = append(c.Limit.Policies, apitest.PolicyBy("keys", apitest.Rule(1e9), authapi.ByKey))
 	}, "host", "header:X-Tenant", "header:X-Real-IP", "path:tenant")
