@@ -56,6 +56,7 @@ func TestManual_NginxSite_Long(t *testing.T) {
 	earlier := harness.ReadPage(t, "docs/start/one-node.md").Commands(t) // the page adds to that settings file
 	c.Follow(t, append([]harness.ShownCommand{earlier[commandWith(t, earlier, "# settings.toml")]}, commands...))
 	p := &harness.Protected{Cluster: c.Cluster, App: harness.StartApp(t), Owner: harness.Register(t, c.URLs[0])}
+	c.Follow(t, []harness.ShownCommand{{Command: "sluice org set-seller " + p.Owner.Organization + " >/dev/null\n"}}) // the guide's rules have no scopes
 	url := harness.StartSite(t, p, harness.OneNodeSite(t))
 	c.Follow(t, commandsWithMocks(t, "docs/protect/probe.md", map[string]string{"http://127.0.0.1:8000": url}))
 	f := &harness.Front{Protected: p, URL: url, Client: "127.0.9.1"}
