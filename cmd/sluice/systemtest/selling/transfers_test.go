@@ -160,7 +160,7 @@ func startTransferGame(t *testing.T, count int) *transferGame {
 	g := &transferGame{node: harness.StartCluster(t, harness.Options{Nodes: 1, Variables: append([]string{
 		"SLUICE_ROUTES=[" + route("plain") + ", " + route("paid") + "]",
 		`SLUICE_LIMITS__POLICIES=[{ name = "tokens", by = ["key"], routes = ["paid"], limit = 1000000, window = "1m", ` +
-			`cost_fields = ["n"] }]`,
+			`cost_fields = ["n"], cost_default = 1, methods = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"] }]`,
 		"SLUICE_LIMITS__ANONYMOUS__LIMIT=100000000", "SLUICE_ACCESS_LOG__PATH=" + log,
 		"SLUICE_HTTP__READ_TIMEOUT=" + transferHTTPTimeout.String(), "SLUICE_HTTP__WRITE_TIMEOUT=" + transferHTTPTimeout.String(),
 	}, harness.Wide...)})}
