@@ -206,13 +206,6 @@ func TestWarnings_EachRowBeginsAndEnds(t *testing.T) {
 		warning.OtherUpgrade:          {provoke: request("GET /app", "Upgrade: h2c")},
 		warning.RequestHeaderRemoved:  {provoke: request("GET /app", "X-Auth-Token: 1")},
 		warning.ResponseHeaderRemoved: {provoke: request("GET /app/session")},
-		warning.HoldWithoutRoute: {subject: "policy tokens", provoke: func(n *warnedNode) {
-			var service struct{ Key string }
-			api := nodetest.PublicURL(n.Member) + "/api/v1"
-			key := map[string]any{"name": "service", "organization_id": n.user.Org, "scopes": []string{"tokens:introspect"}}
-			nodetest.Exchange(n.t, "POST", api+"/api-keys", n.user.Token, key, &service, 201)
-			nodetest.Exchange(n.t, "POST", api+"/keys/verify", service.Key, map[string]any{"credential": n.user.Token, "hold": 10}, nil, 200)
-		}},
 	}
 	for name, trusted := range map[string][]string{"without proxies": nil, "behind a proxy": {"127.0.0.1/32"}} {
 		t.Run(name, func(t *testing.T) {

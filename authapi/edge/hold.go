@@ -8,7 +8,6 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
 	"sluice/authapi/usage/meter"
-	"sluice/authapi/warning"
 	"sluice/authapi/web"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
@@ -31,8 +30,8 @@ func (q *Check) hold(c *Call, service *credential.Entry) *policy.Hold {
 		held.TimeZone = c.timeZone()
 		if c.to.target != nil {
 			held.Route = c.to.target.Name
-		} else {
-			c.warnOfMissedPolicy(service, &held)
+		} else if missed := policy.MissedByHold(&c.Credential.Payer, &held); missed != "" {
+			return false, holdNeedsRoute(missed)
 		}
 		h.Note = held.Note()
 		ctx, cancel := c.Context()
@@ -52,9 +51,9 @@ func (q *Check) hold(c *Call, service *credential.Entry) *policy.Hold {
 	}}
 }
 
-// warnOfMissedPolicy warns if a hold without a route passes by a policy that should charge for the request.
-func (c *Call) warnOfMissedPolicy(service *credential.Entry, held *meter.Held) {
-	if missed := policy.MissedByHold(&c.Credential.Payer, held); missed != "" {
-		c.edge.cfg.Warnings.Report(warning.HoldWithoutRoute, missed, func() []any { return []any{"policy", missed, "key_id", service.Principal.KeyID} })
-	}
+// holdNeedsRoute refuses a hold whose settlement would charge nothing under the policy missed.
+func holdNeedsRoute(missed string) error {
+	p := web.NewProblem(http.StatusBadRequest, "invalid_request", "a hold needs route and method, because the policy "+missed+" charges only at its routes")
+	p.Errors = []web.FieldError{{Field: "route", Detail: "is required with hold"}}
+	return p
 }

@@ -1,9 +1,6 @@
 package keycheck_test
 
 import (
-	"log/slog"
-	"strings"
-	"sync/atomic"
 	"testing"
 
 	"sluice/authapi"
@@ -12,29 +9,17 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// routelessWarnings counts the lines of a log that warn of a hold without a route.
-type routelessWarnings struct{ atomic.Int64 }
-
-func (w *routelessWarnings) Write(line []byte) (int, error) {
-	if strings.Contains(string(line), "name route and method") && strings.Contains(string(line), "policy=credits") {
-		w.Add(1)
-	}
-	return len(line), nil
-}
-
-func TestKeyVerify_AHoldThatMissesItsBalanceIsLogged(t *testing.T) {
+func TestKeyVerify_AHoldThatMissesItsBalanceIsRefused(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		routes []string
 		route  string
-		want   int64
-	}{"missed": {routes: []string{"chat"}, want: 1}, "named": {routes: []string{"chat"}, route: "chat"}, "at all routes": {}} {
+		missed bool
+	}{"missed": {routes: []string{"chat"}, missed: true}, "named": {routes: []string{"chat"}, route: "chat"}, "at all routes": {}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			var warnings routelessWarnings
 			e := apitest.StartAccounts(t, func(c *authapi.Config) {
 				apitest.UseLog(t, c)
-				c.Logger = slog.New(slog.NewTextHandler(&warnings, nil))
 				c.Routes = []authapi.Route{{Name: "chat", PathPrefix: "/chat", Rules: []authapi.RouteRule{{Methods: []string{"*"}}}}}
 				credits := apitest.Balance("credits", authapi.ByOwner)
 				credits.Routes = tt.routes
@@ -46,12 +31,12 @@ func TestKeyVerify_AHoldThatMissesItsBalanceIsLogged(t *testing.T) {
 			if tt.route != "" {
 				check["route"] = tt.route
 			}
-			for range 2 {
-				apitest.WantFields(t, verifyKeys(e, service, check)[0], object{"valid": true})
+			a := e.Send("POST", "/api/v1/keys/verify", service, check)
+			if tt.missed {
+				e.Want(a, 400, "invalid_request")
+				return
 			}
-			if got := warnings.Load(); got != tt.want {
-				t.Errorf("got %d warnings, want %d", got, tt.want)
-			}
+			apitest.WantFields(t, a.Object(t), object{"valid": true})
 		})
 	}
 }

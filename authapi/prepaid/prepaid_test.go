@@ -105,6 +105,39 @@ func TestHolds(t *testing.T) {
 	s.wantFigures(b, object{"spent": 105, "owed": 5, "held": 0, "remaining": 0})
 }
 
+func TestHolds_ALateSettlementCounts(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		level         uint64
+		onExpiry      string
+		status, spent int
+	}{
+		"released":    {state.Level, "release", 200, 120},
+		"charged":     {state.Level, "charge", 409, 60},
+		"at level 15": {state.Level15, "release", 409, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := openShop(t, policy.ByOwner)
+			s.Cluster.SetLevel(tt.level)
+			b, _ := s.funded("owner", "acme")
+			text := idOf(s.call("POST", b+"/holds", object{"amount": 60, "on_expiry": tt.onExpiry}, 201))
+			id, _ := quota.ParseHoldID(text)
+			s.Clock.Advance(6 * time.Minute)
+			if _, err := s.Cluster.Propose(t.Context(), [16]byte{}, state.SweepBalances{Sweep: quota.Encode(quota.Sweep{Holds: []quota.HoldID{id}})}); err != nil {
+				t.Fatal(err)
+			}
+			s.wantFigures(b, object{"held": 0})
+			apitest.WantFields(t, s.call("POST", "/holds/"+text+"/renew", nil, 409), object{"code": "hold_expired"})
+			for range 2 {
+				s.call("POST", "/holds/"+text+"/settle", object{"cost": 120}, tt.status)
+				s.wantFigures(b, object{"spent": tt.spent, "held": 0})
+			}
+			s.call("POST", "/holds/"+text+"/settle", object{"cost": 7}, 409)
+		})
+	}
+}
+
 func TestBadFields_ChangeNothing(t *testing.T) {
 	t.Parallel()
 	s := openShop(t, policy.ByOwner)

@@ -162,12 +162,6 @@ var (
 		Log: "a response's header does not reach the client, because its name is reserved",
 	})
 
-	HoldWithoutRoute = declare(Kind{
-		Code: "hold_without_route", ofSettings: true,
-		Log:    "a hold reserves nothing under a policy with routes, so its settlement will not charge that policy",
-		Cure:   "the call of keys/verify has no route: name route and method in it",
-		Status: "{nodes} opened holds in the last ten minutes that do not charge the policy {subjects}, because {cure}. The log names the key",
-	})
 	// These two have no text for the status, which compares such requests with the others of their route.
 	MissedTag   = declare(Kind{Code: "tag_without_price", Log: "a response has matched no price with tags"})
 	NoFinalCost = declare(Kind{Code: "no_final_cost", always: true, Log: "request ended without a final cost"})

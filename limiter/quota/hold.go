@@ -13,6 +13,8 @@ const (
 	MaxTTL = rule.DayMillis
 	// keepHold is how long an ended hold is remembered, in milliseconds.
 	keepHold = 3600 * 1000
+	// LateSettlementLevel is the level from which a hold that has expired without a cost can still be settled.
+	LateSettlementLevel = 16
 )
 
 // HoldID names a Hold. It begins with the hash of its organization, like an ID.
@@ -26,7 +28,7 @@ func NewHoldID(organization string, random [16]byte) HoldID {
 // Hold sets units of quotas, balances and slots aside through the log, so that any node can settle it.
 type Hold struct {
 	Organization string `cbor:"1,keyasint"`
-	// At is the time from which the proposer computed the dates of Parts. An ended hold has no Parts.
+	// At is the time from which the proposer computed the dates of Parts. An ended hold has no Parts, unless it [Hold.awaitsCost].
 	At    int64      `cbor:"2,keyasint,omitempty"`
 	Parts []HoldPart `cbor:"3,keyasint,omitempty"`
 	// ExpiryCost is charged if the hold expires.
@@ -70,6 +72,9 @@ func (h *Hold) due() int64 {
 	}
 	return h.ExpiresAt
 }
+
+// awaitsCost reports whether the hold has expired, and can still be settled. Its Parts then need no units.
+func (h *Hold) awaitsCost() bool { return h.End == HoldExpired && len(h.Parts) > 0 }
 
 // dueKey returns the key that lists a hold under the time at which it is due. The leader scans these keys.
 func dueKey(due int64, id HoldID) []byte {
@@ -157,7 +162,7 @@ func (s *Rules) ChangeHold(c *HoldChange, room int64) (outcome Outcome, expiresA
 		return NotFound, 0
 	case c.Open != nil, sameSettlement: // a retry must neither hold nor charge twice
 		return Repeated, h.ExpiresAt
-	case h.End != Done: // the hold has ended, and was charged then
+	case h.End != Done && (c.TTL > 0 || !h.awaitsCost()): // the hold has ended, and was charged then
 		return h.End, h.ExpiresAt
 	case s.lags(c.Now), s.costAwaitsRefill(h, c.Cost, c.Dates):
 		return Short, h.ExpiresAt
@@ -238,7 +243,7 @@ func (s *Rules) openForHold(at int64, it *Item) (r *Record, free int64) {
 	return r, s.free(it.Quota, r)
 }
 
-// endHold releases the units of an open hold, and charges the cost to each of its parts. end is HoldSettled or HoldExpired, and
+// endHold releases the units of a hold, and charges the cost to each of its parts. end is HoldSettled or HoldExpired, and
 // dates are as in HoldChange.
 func (s *Rules) endHold(h *Hold, end Outcome, cost int64, dates []Item) {
 	for _, p := range h.Parts {
@@ -259,6 +264,9 @@ func (s *Rules) endHold(h *Hold, end Outcome, cost int64, dates []Item) {
 		if r == nil { // the balance was deleted
 			continue
 		}
+		if h.awaitsCost() { // the grants that have ended since the opening no longer wait for this cost
+			p.Era = r.Era()
+		}
 		r.addHold(balance.Claim{Units: -p.Item.Need, Era: p.Era})
 		s.spend(r, partCost, p.Era)
 		s.saveWindowless(id, r)
@@ -266,8 +274,14 @@ func (s *Rules) endHold(h *Hold, end Outcome, cost int64, dates []Item) {
 	if end == HoldSettled && s.off.Lacks(SettleOnce) {
 		return
 	}
-	// The hold remembers its end, so that a repeated or late settlement charges nothing.
-	h.Parts = nil
+	// The hold remembers its end, so that nothing is charged twice. Work that outlasts its hold must still be billed.
+	if end == HoldExpired && cost == 0 && s.level >= LateSettlementLevel {
+		for i := range h.Parts {
+			h.Parts[i].Item.Need = 0
+		}
+	} else {
+		h.Parts = nil
+	}
 	h.End = end
 	h.EndedAt = s.book.Time
 	h.Cost = cost

@@ -254,6 +254,7 @@ func (s *shop) changeHold(c *call, change *quota.HoldChange) {
 		if change.Open != nil && c.state == ended { // no proposal is late by the hour for which a hold is remembered
 			return
 		}
+		before := decoded[quota.Hold](s.log, s.log.last(), quota.HoldKey(c.id))
 		outcome, _ := rules.ChangeHold(change, simRoom)
 		s.trace("hold %x: %+v gives %q", c.id[8], *change, outcome)
 		switch {
@@ -261,6 +262,10 @@ func (s *shop) changeHold(c *call, change *quota.HoldChange) {
 		case change.Open != nil:
 			c.validUntil = s.now + change.TTL
 			s.begin(c)
+		case before.End == quota.HoldExpired:
+			s.check(change.TTL == 0 && before.Cost == 0, "an expired hold is renewed, or charged twice")
+			c.state, c.hold = running, 0 // nothing covers a late cost
+			s.end(c, change.Cost)
 		case change.TTL == 0:
 			s.end(c, change.Cost)
 		case s.now < c.validUntil:

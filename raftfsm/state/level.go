@@ -158,6 +158,7 @@ const (
 	//   - A sliding window keeps its limit in every span of one window. The limiter's packets have hints and releases for that.
 	//     A quota's record knows when each part had its last admission.
 	//   - Near a quota's end, a draw makes the other nodes return their allowances.
+	//   - A hold that has expired without a cost can still be settled.
 	Level16 = 16
 )
 
