@@ -138,6 +138,16 @@ func (set *Set) Configured(name string) *Limit {
 	return nil
 }
 
+// Shadows returns the stored names of the policies that are not enforced.
+func (set *Set) Shadows() (names []string) {
+	for _, p := range set.policies.configured {
+		if p.Shadow {
+			names = append(names, p.Stored)
+		}
+	}
+	return names
+}
+
 // HasPolicy reports whether a built-in or configured policy has this name.
 func (set *Set) HasPolicy(name string) bool { return slices.Contains(set.policies.names, name) }
 

@@ -86,6 +86,7 @@ func TestList(t *testing.T) {
 
 	for query, want := range map[string][]string{
 		"policy=month&limit=300": many, "policy=month": many, "policy=tokens&limit=1": {"acme", "acme2"}, "owner=acme": {"acme"},
+		"limit=300":      {"acme", "acme2"}, // without the shadow policy
 		"policy=api_key": nil, "policy=tokens&since=2026-04-01": nil, "policy=tokens&until=2026-03-31": nil, "closed=true": nil,
 		"policy=tokens&since=2026-03-31&until=2026-04-01&closed=false&limit=1": {"acme", "acme2"},
 	} {

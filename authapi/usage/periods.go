@@ -115,6 +115,7 @@ func (s *Service) readPeriodsQuery(r Request, cursors web.Cursors) (q period.Que
 	q = period.Query{
 		Organization: r.Organization, Owner: p.filter("owner"), Policy: s.cfg.InForce.Live().StoredPolicy(p.filter("policy")),
 		Limit: p.limit(maxRows, defaultPeriods), Now: s.cfg.Clock(), Retention: s.cfg.Retention,
+		Shadows: s.cfg.InForce.Live().Shadows(), // a billing system must not bill a trial
 	}
 	if p.filter("since") != "" {
 		q.Since = p.time("since", z.zone, 0) * 1000

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"slices"
 	"time"
 
 	"sluice/authapi/policy"
@@ -35,7 +36,8 @@ type Row struct {
 // Query selects periods.
 type Query struct {
 	Organization, Owner string // "" for all
-	Policy              string // "" for all
+	Policy              string // "" for all but the Shadows
+	Shadows             []string
 	// Since and Until select the periods whose last moment lies between them, so spans that meet list each period once. They are
 	// Unix milliseconds, and 0 means no bound.
 	Since, Until int64
@@ -84,7 +86,7 @@ func (q *Query) prefix() []byte {
 
 // selects reports whether a quota has the query's policy and owner.
 func (q *Query) selects(x quota.Indexed) bool {
-	if q.Policy != "" && x.Policy.Name != q.Policy {
+	if x.Policy.Name != q.Policy && (q.Policy != "" || slices.Contains(q.Shadows, x.Policy.Name)) {
 		return false
 	}
 	of, _ := quota.Shown(x.Subject)
