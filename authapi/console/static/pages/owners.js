@@ -246,7 +246,7 @@ const changeOverrides = (o, next) => ({
     const all = next(o, v);
     if (!all.length) return command(o, '--clear=overrides');
     const until = all[0].expires_at; // the command has one end for all
-    return all.every((e) => e.expires_at === until) && command(o, ...all.map((e) => flag('override', `${e.policy}=${Number.isNaN(e.limit) ? 'LIMIT' : e.limit}`)), flag('until', until));
+    return all.every((e) => e.expires_at === until) && command(o, '--clear=overrides', ...all.map((e) => flag('override', `${e.policy}=${Number.isNaN(e.limit) ? 'LIMIT' : e.limit}`)), flag('until', until));
   },
 });
 

@@ -145,7 +145,7 @@ type balanceCreateCommand struct {
 	subjectFlags
 	LowAt     *int64  `placeholder:"AMOUNT" help:"Amount at which the event balance.low is written (default: a new balance copies the policy's low_at)."`
 	Refill    *string `placeholder:"AMOUNT" help:"Amount that is granted for each period, and expires with it. none ends the refill; this period's credits stay."`
-	Window    string  `placeholder:"PERIOD" help:"Period of the refill: day, week, month or year (default: month, even if the refill has another period)."`
+	Window    string  `placeholder:"PERIOD" help:"Period of the refill: day, week, month or year (default: the refill's period, or else month)."`
 	AnchorDay *int64  `placeholder:"DAY" help:"Day on which the refill's periods begin (default: the owner's). An unchanged window keeps its day."`
 	TimeZone  string  `placeholder:"ZONE" help:"Time zone in which the refill's days begin, such as Europe/Berlin. An unchanged window keeps its zone."`
 	Note      string  `placeholder:"TEXT" help:"Reason, for the audit log. Only operators and sellers can read it."`
@@ -196,7 +196,7 @@ func (c *balanceCreateCommand) Run(ctx context.Context, env shell.Env) error {
 	return c.Print(env, balance, func(w io.Writer) error { return writeBalance(w, balance) })
 }
 
-// mergeRefill gives refill the day and the zone of the present one, if the window stays. A nil refill ends the present one.
+// mergeRefill gives refill what the flags leave out of the present one. The day and the zone stay only with their window. A nil refill ends the present one.
 func (c *balanceCreateCommand) mergeRefill(ctx context.Context, client *adminclient.Client, refill *prepaid.Refill) error {
 	balance, err := c.find(ctx, client)
 	switch {
@@ -207,12 +207,10 @@ func (c *balanceCreateCommand) mergeRefill(ctx context.Context, client *admincli
 	case balance == nil || balance.Refill == nil || refill == nil:
 		return nil
 	}
-	switch present := balance.Refill; {
-	case present.Window == refill.Window:
+	present := balance.Refill
+	refill.Window = cmp.Or(c.Window, present.Window)
+	if present.Window == refill.Window {
 		refill.AnchorDay, refill.TimeZone = cmp.Or(refill.AnchorDay, present.AnchorDay), cmp.Or(refill.TimeZone, present.TimeZone)
-	case c.Window == "": // scripts rely on the default window, so it replaces the refill's
-		return client.Announce(ctx, fmt.Sprintf("without --window, the refill of %s changes from %d a %s to %d a %s; to keep the window, use --window %[3]s",
-			balance.ID, present.Amount, present.Window, refill.Amount, refill.Window), "Change the window?")
 	}
 	return nil
 }

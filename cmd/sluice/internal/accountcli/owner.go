@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
+	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -15,6 +17,7 @@ import (
 	"sluice/authapi/operator"
 	"sluice/authapi/organization"
 	"sluice/authapi/owner"
+	"sluice/authapi/web"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
@@ -173,23 +176,19 @@ type ownerSetCommand struct {
 	AnchorDay *int64            `placeholder:"DAY" help:"Day on which the owner's month begins (1 to 31)."`
 	TimeZone  *string           `placeholder:"ZONE" help:"Time zone in which the owner's days begin, such as Europe/Berlin."`
 	Metadata  map[string]string `placeholder:"NAME=VALUE" mapsep:"none" help:"Set one metadata entry. Repeat it for more."`
-	Override  []string          `placeholder:"POLICY=LIMIT" help:"Replace a policy's limit. Repeat it for more; together they replace all earlier overrides."`
-	Until     *string           `placeholder:"TIME" help:"When the overrides expire: RFC 3339, a date in UTC, or a duration such as 30d (default: never)."`
+	Override  []string          `placeholder:"POLICY=LIMIT" help:"Replace a policy's limit. Repeat it for more. The overrides of other policies stay, unless you add --clear overrides."`
+	Until     *string           `placeholder:"TIME" help:"When these overrides expire: RFC 3339, a date in UTC, or a duration such as 30d (default: never)."`
 	Clear     []string          `placeholder:"FIELD" help:"Remove name, plan, anchor-day, time-zone, metadata or overrides."`
 	Note      string            `placeholder:"TEXT" help:"Reason, for the audit log. Only operators and sellers can read it."`
 	callFlags
 }
 
-// fields returns what the flags change.
-func (c *ownerSetCommand) fields(env shell.Env) (f owner.Fields, err error) {
-	overrides, err := parseOverrides(env, c.Override, c.Until)
-	if err != nil {
-		return f, err
-	}
+// fields returns what the flags change, except --override.
+func (c *ownerSetCommand) fields() (f owner.Fields, err error) {
 	f = owner.Fields{
 		Name: jsonIf(c.Name != nil, c.Name), Plan: jsonIf(c.Plan != nil, c.Plan), Enabled: jsonIf(c.Enable || c.Disable, c.Enable),
 		AnchorDay: jsonIf(c.AnchorDay != nil, c.AnchorDay), TimeZone: jsonIf(c.TimeZone != nil, c.TimeZone),
-		MetadataPatch: jsonIf(len(c.Metadata) > 0, c.Metadata), Overrides: jsonIf(len(overrides) > 0, overrides),
+		MetadataPatch: jsonIf(len(c.Metadata) > 0, c.Metadata),
 	}
 	clearable := map[string]*json.RawMessage{
 		"name": &f.Name, "plan": &f.Plan, "anchor-day": &f.AnchorDay, "time-zone": &f.TimeZone, "metadata": &f.Metadata, "overrides": &f.Overrides,
@@ -207,6 +206,23 @@ func (c *ownerSetCommand) fields(env shell.Env) (f owner.Fields, err error) {
 	return f, nil
 }
 
+// withOtherOverrides adds the owner's overrides of other policies, because the API replaces the whole list.
+func (c *ownerSetCommand) withOtherOverrides(ctx context.Context, at call, given []owner.Override) ([]owner.Override, error) {
+	if slices.Contains(c.Clear, "overrides") {
+		return given, nil
+	}
+	var present owner.Detail
+	from := at.Choose(publicGetOwner.For(at.org).For(*c.Owner), adminapi.GetOwner.Endpoint.For(at.org).For(*c.Owner))
+	err := at.Do(ctx, from, nil, nil, &present)
+	if p, ok := errors.AsType[*web.AdminProblem](err); ok && p.Status == http.StatusNotFound {
+		return given, nil
+	}
+	replaced := func(o owner.Override) bool {
+		return slices.ContainsFunc(given, func(g owner.Override) bool { return g.Policy == o.Policy })
+	}
+	return slices.Concat(slices.DeleteFunc(present.Overrides, replaced), given), err
+}
+
 // jsonIf returns the value of a flag as JSON, or nil if the flag was not given.
 func jsonIf(given bool, value any) json.RawMessage {
 	if !given {
@@ -221,7 +237,11 @@ func (c *ownerSetCommand) Run(ctx context.Context, env shell.Env) error {
 	if err := c.resolve(); err != nil {
 		return err
 	}
-	fields, err := c.fields(env)
+	overrides, err := parseOverrides(env, c.Override, c.Until)
+	if err != nil {
+		return err
+	}
+	fields, err := c.fields()
 	if err != nil {
 		return err
 	}
@@ -229,6 +249,13 @@ func (c *ownerSetCommand) Run(ctx context.Context, env shell.Env) error {
 	return c.amongOwners(ctx, env, c.Organization, func(ctx context.Context, at call) error {
 		if err := at.CheckNote(c.Note); err != nil {
 			return err
+		}
+		if len(overrides) > 0 {
+			all, err := c.withOtherOverrides(ctx, at, overrides)
+			if err != nil {
+				return err
+			}
+			in.Overrides = jsonIf(true, all)
 		}
 		to := at.Choose(publicUpdateOwner.For(at.org).For(*c.Owner), adminapi.UpdateOwner.Endpoint.For(at.org).For(*c.Owner))
 		if err := show(ctx, at, to, in, writeOwner); err != nil {

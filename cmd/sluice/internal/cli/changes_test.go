@@ -96,7 +96,7 @@ var changeCases = map[string][]changeCase{
 		{line: "key update PLAIN --clear limit --window 1m", named: "PLAIN.RateLimit=0 PLAIN.Window PLAIN.Day PLAIN.Zone"},
 		{line: "key update PLAIN --clear limit", named: "PLAIN.RateLimit=0 PLAIN.Window PLAIN.Day PLAIN.Zone"},
 
-		{line: "key set-limit PLAIN --limit 30", named: "PLAIN.RateLimit=30", others: told{"PLAIN.Window": "30 in 60s", "PLAIN.Day": lostCalendar, "PLAIN.Zone": lostCalendar}},
+		{line: "key set-limit PLAIN --limit 30", named: "PLAIN.RateLimit=30"},
 		{line: "key set-limit PLAIN --limit 30 --window month", named: "PLAIN.RateLimit=30"},
 		{line: "key set-limit PLAIN --limit 500 --window month --anchor-day MOVED", named: "PLAIN.Day=MOVED"},
 		{line: "key set-limit PLAIN --limit 500 --window month --time-zone Europe/Berlin", named: "PLAIN.Zone=Europe/Berlin"},
@@ -135,7 +135,8 @@ var changeCases = map[string][]changeCase{
 		{line: "owner set ORG acme --anchor-day MOVED", named: "ORG/acme.Day=MOVED INCLUDED.Day=MOVED", others: told{"INCLUDED.NextRefill": "the next refill of included now comes at"}},
 		{line: "owner set ORG acme --time-zone Asia/Kolkata", named: "ORG/acme.Zone INCLUDED.Zone", others: told{"INCLUDED.NextRefill": "the next refill of included now comes at"}},
 		{line: "owner set ORG acme --metadata a=9", named: "ORG/acme.Metadata:a=9"},
-		{line: "owner set ORG acme --override month=300", named: "ORG/acme.Limit:month=300", says: []string{"the policy month allows only 300"}, others: told{
+		{line: "owner set ORG acme --override month=300", named: "ORG/acme.Limit:month=300", others: told{"ORG/acme.Until:month": "will not return: month=500 until LATER"}},
+		{line: "owner set ORG acme --clear overrides --override month=300", named: "ORG/acme.Limit:month=300", says: []string{"the policy month allows only 300"}, others: told{
 			"ORG/acme.Until:month":   "will not return: month=500 until LATER",
 			"ORG/acme.Limit:api_key": "api_key=2000", "ORG/acme.Until:api_key": "api_key=2000 until LATER",
 		}},

@@ -59,18 +59,18 @@ func TestWindow_KeepsWhatIsLeftOut(t *testing.T) {
 	}
 	random := rand.New(rand.NewPCG(1, 0))
 	for _, c := range []struct {
-		command, defaultWindow string
-		windows                []string
-		read                   func() terms
+		command string
+		windows []string
+		read    func() terms
 	}{
-		{"key update q --limit", "", []string{"", "month", "month", "week", "3600s"}, ofKey},
-		{"key set-limit q --limit", "60s", []string{"", "month", "month", "week", "3600s"}, ofKey},
-		{balance + " --refill", "month", []string{"", "month", "week", "week"}, ofRefill},
+		{"key update q --limit", []string{"", "month", "month", "week", "3600s"}, ofKey},
+		{"key set-limit q --limit", []string{"", "month", "month", "week", "3600s"}, ofKey},
+		{balance + " --refill", []string{"", "month", "week", "week"}, ofRefill},
 	} {
 		n.run(c.command + " 20 --window week --anchor-day 5 --time-zone Asia/Tokyo")
 		for range 25 {
 			before, window := c.read(), c.windows[random.IntN(len(c.windows))]
-			want := terms{number: 1 + random.Int64N(50), window: cmp.Or(window, c.defaultWindow, before.window)}
+			want := terms{number: 1 + random.Int64N(50), window: cmp.Or(window, before.window)}
 			if want.window == before.window {
 				want.day, want.zone = before.day, before.zone
 			}
@@ -87,15 +87,7 @@ func TestWindow_KeepsWhatIsLeftOut(t *testing.T) {
 				want.zone = "Europe/Berlin"
 				line += " --time-zone " + want.zone
 			}
-			advice, unnamed := "use --window "+before.window, window == "" && want.window != before.window
-			if unnamed {
-				n.declined(line, advice)
-				if got := c.read(); got != before {
-					t.Errorf("%s, declined: got %v, want %v", line, got, before)
-				}
-			}
-			_, stderr := n.run(line)
-			n.says(line, stderr, advice, unnamed)
+			n.run(line)
 			if got := c.read(); got != want {
 				t.Errorf("%s, after %v: got %v, want %v", line, before, got, want)
 			}

@@ -16,13 +16,13 @@ import (
 	"sluice/node/tomlfile"
 )
 
-// defaultWindow is the window of a new limit, and of `key set-limit`, in seconds.
+// defaultWindow is the window of a new limit, in seconds.
 const defaultWindow = 60
 
 // keyLimitFlags describe a key's own limit.
 type keyLimitFlags struct {
 	Limit     *int64  `placeholder:"N" help:"Requests per window."`
-	Window    *string `placeholder:"WINDOW" help:"A duration such as 10s, 1h or 7d, or the calendar's day, week, month or year. The default is 1m, but 'key update' keeps the key's window."`
+	Window    *string `placeholder:"WINDOW" help:"A duration such as 10s, 1h or 7d, or the calendar's day, week, month or year. The default is the key's window, or else 1m."`
 	TimeZone  string  `placeholder:"ZONE" help:"Time zone of a calendar window, such as Europe/Berlin. An unchanged window keeps its zone; otherwise the default is UTC."`
 	AnchorDay int64   `placeholder:"N" zero:"" help:"Day on which a month (1 to 31) or a week (1 for Monday to 7) begins. An unchanged window keeps its day; otherwise the default is 1."`
 }
@@ -92,25 +92,6 @@ type keySetLimitCommand struct {
 	None bool `help:"Remove the key's own limit, so that the plan's applies."`
 }
 
-// limitFor returns the limit to set. Scripts rely on the default window, so it replaces the key's.
-func (c *keySetLimitCommand) limitFor(ctx context.Context, client keyClient, id string, given organization.RateLimitBody) (organization.RateLimitBody, error) {
-	key, err := client.get(ctx, id)
-	if err != nil {
-		return given, err
-	}
-	if c.Window == nil {
-		given.WindowSeconds = defaultWindow
-	}
-	present := key.RateLimit
-	limit, err := mergeLimit(given, present)
-	if err != nil || c.Window != nil || present == nil || sameWindow(limit, *present) {
-		return limit, err
-	}
-	window := cmp.Or(present.Window, fmt.Sprintf("%ds", present.WindowSeconds))
-	return limit, client.Announce(ctx, fmt.Sprintf("without --window, the limit of %s changes from %s to %s; to keep the window, use --window %s",
-		key.ID, present, limit, window), "Change the window?")
-}
-
 // Run sets or removes the limit.
 func (c *keySetLimitCommand) Run(ctx context.Context, env shell.Env) (err error) {
 	if number := *cmp.Or(c.Limit, new(int64)); number < 0 || c.None == (number > 0) {
@@ -125,7 +106,12 @@ func (c *keySetLimitCommand) Run(ctx context.Context, env shell.Env) (err error)
 	c.caller = adminclient.OperatorOnly
 	return c.withKey(ctx, env, func(ctx context.Context, client keyClient, id string) (err error) {
 		if !c.None {
-			if body.RateLimit, err = c.limitFor(ctx, client, id, body.RateLimit); err != nil {
+			present, err := client.get(ctx, id)
+			if err != nil {
+				return err
+			}
+			body.RateLimit, err = mergeLimit(body.RateLimit, present.RateLimit)
+			if err != nil {
 				return err
 			}
 		}
