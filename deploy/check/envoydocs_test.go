@@ -28,8 +28,8 @@ func TestDocument_IsWhatEnvoyTakes(t *testing.T) {
 		t.Fatal(err)
 	}
 	blocks := regexp.MustCompile("(?s)\n```yaml\n(.*?)\n```\n").FindAllSubmatch(doc, -1)
-	if len(blocks) != 4 {
-		t.Fatalf("%d blocks of YAML, want 4", len(blocks))
+	if len(blocks) != 5 {
+		t.Fatalf("%d blocks of YAML, want 5", len(blocks))
 	}
 	read := func(i int) any {
 		var v any
@@ -37,6 +37,12 @@ func TestDocument_IsWhatEnvoyTakes(t *testing.T) {
 			t.Fatalf("block %d: %v", i, err)
 		}
 		return v
+	}
+	route := func(i int) any {
+		return map[string]any{
+			"match": map[string]any{"prefix": "/"}, "direct_response": map[string]any{"status": 200},
+			"typed_per_filter_config": read(i).(map[string]any)["typed_per_filter_config"],
+		}
 	}
 	var cluster clusterv3.Cluster
 	var manager managerv3.HttpConnectionManager
@@ -49,7 +55,8 @@ func TestDocument_IsWhatEnvoyTakes(t *testing.T) {
 		{read(0).(map[string]any)["clusters"].([]any)[0], &cluster},
 		{withFilters, &manager},
 		{read(2).([]any)[0], &managerv3.HttpFilter{}},
-		{map[string]any{"match": map[string]any{"prefix": "/"}, "direct_response": map[string]any{"status": 200}, "typed_per_filter_config": read(3).(map[string]any)["typed_per_filter_config"]}, &routev3.Route{}},
+		{route(3), &routev3.Route{}},
+		{route(4), &routev3.Route{}},
 	} {
 		text, err := json.Marshal(m.value)
 		if err != nil {

@@ -27,7 +27,7 @@ var claims = []claim{
 	{"docs/protect/from-code.md", "sh", "deploy/clients/go/manual_test.go", 1},
 	{"docs/protect/from-code.md", "js", "deploy/clients/typescript/test/package.test.ts", 0},
 	{"docs/protect/gateway.md", "js", "docs/examples/webapp/check/tasks.js", 1},
-	{"docs/protect/envoy.md", "yaml", "deploy/check/envoydocs_test.go", 4},
+	{"docs/protect/envoy.md", "yaml", "deploy/check/envoydocs_test.go", 5},
 	{"docs/start/cluster.md", "sh", "deploy/check/installed", 0},
 	{"docs/start/one-node.md", "sh", "deploy/check/installed", 0},
 	{"docs/start/one-node.md", "console", "deploy/check/installed", 0},
