@@ -202,7 +202,7 @@ func TestSettings_SayWhoLosesWhat(t *testing.T) {
 		}},
 		{[]string{"volume", "calls"}, []string{"limits.policies.volume is removed: 1 override and 2 running periods lose their policy", "removes the policy volume"}},
 		{[]string{`30, plans = ["pro"]`, `30, plans = ["basic"]`}, []string{"1 owner is now refused at the route chat", "1 owner is now admitted at the route chat"}},
-		{[]string{`["owner", "route"]`, `["key", "route"]`}, []string{"restart at zero", "each has another window, algorithm or dimension: 1 running period"}},
+		{[]string{`["owner", "route"]`, `["key", "route"]`}, []string{"each has another window, algorithm or dimension: 1 running period", "removes the running periods or balances of"}},
 		{[]string{`"data"`, `"facts"`}, []string{"the route data is removed from quotas that count by route: 1 running period loses", "removes the route data"}},
 		{[]string{"credits", "money"}, []string{
 			"no longer spend", "refuses a customer's requests", "credits is removed: 1 balance loses its policy", "removes the policy credits",

@@ -128,45 +128,60 @@ func (c *Config) unpaidRoutes() (unpaid []*route.CompiledRoute) {
 	return unpaid
 }
 
-// bucketFindings returns a note for each policy whose counters restart at zero after the change from c to next. A bucket's identity
-// depends on the policy's original name, window, algorithm and dimensions. So does a balance's.
-func (c *Config) bucketFindings(next *Config) (found []Finding) {
-	type identity struct{ window, algorithm, by string }
-	shown := map[string]string{} // the keys with the newest names, by the keys with the original names
-	buckets := func(c *Config) map[string]identity {
-		out := map[string]identity{}
-		for _, p := range c.policies() {
-			key := p.key
-			if strings.HasPrefix(key, "plans.") && p.rule.OriginalName != "" {
-				key = "plans." + p.rule.OriginalName
-			}
-			out[key], shown[key] = identity{p.rule.windowName(), p.rule.Algorithm, ""}, p.key
+// counterIdentity is what a limit's counters depend on, besides its original name. So does a balance.
+type counterIdentity struct{ window, algorithm, by string }
+
+// counters describes those of one limit.
+type counters struct {
+	counterIdentity
+	key    string // of the setting
+	stored bool   // the log has them: they are an enforced quota's periods, or balances
+}
+
+// counters returns those of each limit, by the key with its original name.
+func (c *Config) counters() map[string]counters {
+	all := map[string]counters{}
+	for _, p := range c.policies() {
+		key := p.key
+		if strings.HasPrefix(key, "plans.") && p.rule.OriginalName != "" {
+			key = "plans." + p.rule.OriginalName
 		}
-		for i, p := range c.Limits.Policies {
-			delete(out, fmt.Sprintf("limits.policies[%d]", i))
-			by := p.normalBy()
-			slices.Sort(by)
-			key := "limits.policies." + cmp.Or(p.OriginalName, p.Name)
-			out[key], shown[key] = identity{p.windowName(), p.Algorithm, strings.Join(by, " ")}, "limits.policies."+p.Name
-		}
-		return out
+		rule, err := p.rule.rule()
+		all[key] = counters{counterIdentity{p.rule.windowName(), p.rule.Algorithm, ""}, p.key, err == nil && rule.IsQuota(p.account)}
 	}
-	before, after := buckets(c), buckets(next)
+	for i, p := range c.Limits.Policies {
+		byIndex := fmt.Sprintf("limits.policies[%d]", i)
+		stored := !p.Shadow && (all[byIndex].stored || p.Algorithm == "balance")
+		delete(all, byIndex)
+		by := p.normalBy()
+		slices.Sort(by)
+		identity := counterIdentity{p.windowName(), p.Algorithm, strings.Join(by, " ")}
+		all["limits.policies."+cmp.Or(p.OriginalName, p.Name)] = counters{identity, "limits.policies." + p.Name, stored}
+	}
+	return all
+}
+
+// bucketFindings returns a note for each rate whose counters restart at zero after the change from c to next, and for each policy whose
+// balances change.
+func (c *Config) bucketFindings(next *Config) (found []Finding) {
+	before, after := c.counters(), next.counters()
 	for _, key := range slices.Sorted(maps.Keys(before)) {
-		if before[key].algorithm == "balance" && before[key] != after[key] {
-			found = append(found, finding.New(shown[key],
-				"Requests no longer spend the balances of "+shown[key]+". They keep their units, which a policy with another name or dimension does not get.", ""))
+		if before[key].algorithm == "balance" && before[key].counterIdentity != after[key].counterIdentity {
+			shown := cmp.Or(after[key].key, before[key].key)
+			found = append(found, finding.New(shown,
+				"Requests no longer spend the balances of "+shown+". They keep their units, which a policy with another name or dimension does not get.", ""))
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(after)) {
+		shown := after[key].key
 		switch old, ok := before[key]; {
-		case old == after[key], !ok && c.lacksRoutesOf(next, shown[key]):
+		case old.counterIdentity == after[key].counterIdentity, !ok && c.lacksRoutesOf(next, shown):
 		case after[key].algorithm == "balance":
-			found = append(found, finding.New(shown[key], shown[key]+" refuses a customer's requests until that customer has credits",
+			found = append(found, finding.New(shown, shown+" refuses a customer's requests until that customer has credits",
 				"give them with `sluice balance create`, and its --refill and --window, or with `sluice balance grant`"))
-		case ok:
-			found = append(found, finding.New(shown[key],
-				"The counters of "+shown[key]+" restart at zero. In the current window, a client may get both the old limit and the new one.", ""))
+		case ok && !old.stored: // otherwise it is a Removal
+			found = append(found, finding.New(shown,
+				"The counters of "+shown+" restart at zero. In the current window, a client may get both the old limit and the new one.", ""))
 		}
 	}
 	if c.Limits.IPv6Prefix != next.Limits.IPv6Prefix {

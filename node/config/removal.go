@@ -57,6 +57,7 @@ type Removal struct {
 }
 
 // Removed returns the live sections that after lacks, and the routes, policies, plans and issuers that it lacks, wherever those were written.
+// A quota or a balance that stays, but no longer finds what it has counted, is removed too.
 func Removed(before, after *LiveSettings) (r Removal) {
 	var parts []string
 	add := func(prefix, one, many string, names []string) {
@@ -74,8 +75,20 @@ func Removed(before, after *LiveSettings) (r Removal) {
 	for _, kind := range entryKinds {
 		add(kind.section+".", kind.one, kind.many, missingEntries(kind.list(&before.Config), kind.list(&after.Config)))
 	}
+	add("", "running periods or balances of", "running periods or balances of", orphaned(before.Config.counters(), after.Config.counters()))
 	r.Text = strings.Join(parts, "; ")
 	return r
+}
+
+// orphaned returns the keys of the limits whose stored counters get another identity.
+func orphaned(before, after map[string]counters) (keys []string) {
+	for _, id := range slices.Sorted(maps.Keys(before)) {
+		next, stays := after[id]
+		if stays && before[id].stored && before[id].counterIdentity != next.counterIdentity {
+			keys = append(keys, next.key)
+		}
+	}
+	return keys
 }
 
 func droppedSections(before, after *LiveSettings) []string {

@@ -171,6 +171,39 @@ func TestSettingsCheck_NamesExactlyWhatGoes(t *testing.T) {
 	}
 }
 
+func TestSettingsCheck_OrphanedPeriodsAndBalancesNeedPrune(t *testing.T) {
+	t.Parallel()
+	const text = `plans.pro = { limit = 900, window = "week" }
+limits.policies = [
+  { name = "rate", limit = 5, window = "1m", by = ["key"] },
+  { name = "quota", limit = 3, window = "month", by = ["organization"] },
+  { name = "trial", limit = 4, window = "year", by = ["key"], shadow = true },
+  { name = "credits", algorithm = "balance", by = ["owner"] },
+]`
+	n := newFileNode(t, "").start()
+	n.apply(text)
+	for _, tt := range []struct{ old, edited, want string }{
+		{`"1m"`, `"10s"`, ""},
+		{`"year"`, `"day"`, ""},
+		{"limit = 3", "limit = 2", ""},
+		{`"week"`, `"day"`, "plans.pro"},
+		{`"month"`, `"30d"`, "limits.policies.quota"},
+		{`"month"`, `"month", time_zone = "Asia/Tokyo"`, "limits.policies.quota"},
+		{`"month"`, `"month", anchor_day = 5`, "limits.policies.quota"},
+		{`["organization"]`, `["key"]`, "limits.policies.quota"},
+		{`["owner"]`, `["key"]`, "limits.policies.credits"},
+	} {
+		var plan adminapi.SettingsPlan
+		check := adminapi.SettingsCheck{Text: new(strings.Replace(text, tt.old, tt.edited, 1))}
+		if err := nodetest.AdminPost(n.member, "/v1/settings/check", check, &plan); err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Join(plan.Removed, " "); got != tt.want || plan.NeedsPrune != (tt.want != "") {
+			t.Errorf("%s removes %q, and needs_prune is %v; want %q", tt.edited, got, plan.NeedsPrune, tt.want)
+		}
+	}
+}
+
 func TestSettingsCheck_ARenameRemovesNothing(t *testing.T) {
 	t.Parallel()
 	n := newFileNode(t, "").start()
