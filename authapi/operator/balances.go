@@ -126,7 +126,7 @@ type Granted struct {
 func (s *Balances) Grant(ctx context.Context, by Operator, id string, in *prepaid.NewGrant, note string) (Granted, error) {
 	return onBalance(ctx, s, id, note, func(ctx context.Context, b *quota.Balance) (Granted, error) {
 		g, created, err := s.prepaid.Grant(ctx, s.caller(by, note), b, in)
-		return Granted{g, !created}, err
+		return Granted{g, !created && !in.DryRun}, err
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	"sluice/authapi/cluster"
@@ -124,7 +125,16 @@ func (s *Service) Grant(ctx context.Context, by Caller, b *quota.Balance, in *Ne
 	if err != nil {
 		return g, false, err
 	}
-	id := quota.GrantIDOf(b.Name.ID(), in.Reference) // so a payment that is reported twice is granted once
+	id := quota.GrantIDOf(b.Name.ID(), grant.Reference) // so a payment that is reported twice is granted once
+	// A stray space would make a repeated payment a new one. Older releases have stored such references, and their repeats must match.
+	if strings.TrimSpace(grant.Reference) != grant.Reference {
+		if stored, err := b.Grant(s.records(), id); stored == nil {
+			return g, false, cmp.Or[error](err, web.Invalid("reference", "must not begin or end with a space"))
+		}
+	}
+	if in.Refunds != "" {
+		return s.refund(ctx, by, b.Name, in, grant)
+	}
 	outcome, err := s.change(ctx, by.Actor, b.Name, quota.BalanceChange{Grant: grant}, by.audit("balance.granted", b.Name,
 		"grant_id", quota.FormatGrantID(id), "amount", strconv.FormatInt(grant.Amount, 10), "reference", in.Reference))
 	if err != nil {
@@ -144,7 +154,7 @@ func (s *Service) Grant(ctx context.Context, by Caller, b *quota.Balance, in *Ne
 		if err != nil {
 			return g, false, err
 		}
-		g.TakenFrom = showTakenFrom(entry)
+		g = showWithdrawal(entry)
 	}
 	return g, outcome == quota.Done, nil
 }

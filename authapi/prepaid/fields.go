@@ -1,6 +1,7 @@
 package prepaid
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"strconv"
@@ -34,6 +35,8 @@ type NewGrant struct {
 	Amount    json.RawMessage `json:"amount"`
 	Reference string          `json:"reference"`
 	ExpiresAt *string         `json:"expires_at"`
+	Refunds   string          `json:"refunds,omitempty"` // a grant's id
+	DryRun    bool            `json:"dry_run,omitempty"`
 }
 
 // maxCheckKey is the longest key of limits/check, in bytes.
@@ -126,14 +129,25 @@ const wantFuture = "must be null or a future time in RFC 3339"
 
 func (in *NewGrant) read() (*quota.NewGrant, error) {
 	var m mistakes
-	g := &quota.NewGrant{Reference: in.Reference, Amount: m.number("amount", in.Amount, -balance.MaxTotal, balance.MaxTotal)}
-	if g.Amount == 0 && len(m) == 0 {
-		m.add("amount", "must be above 0 to add units, or below 0 to withdraw them")
+	g := &quota.NewGrant{Reference: in.Reference}
+	switch {
+	case in.Refunds == "":
+		g.Amount = m.number("amount", in.Amount, -balance.MaxTotal, balance.MaxTotal)
+		if g.Amount == 0 && len(m) == 0 {
+			m.add("amount", "must be above 0 to add units, or below 0 to withdraw them")
+		}
+		if in.DryRun {
+			m.add("dry_run", "needs refunds")
+		}
+	case given(in.Amount):
+		g.Amount = m.number("amount", in.Amount, -balance.MaxTotal, -1)
+	default:
+		g.Reference = cmp.Or(in.Reference, wholeRefund(in.Refunds))
 	}
-	if web.Trimmed(in.Reference) == "" || len(in.Reference) > quota.MaxReference {
+	if web.Trimmed(g.Reference) == "" || len(g.Reference) > quota.MaxReference {
 		m.add("reference", "must have 1 to 255 bytes, such as the id of the payment")
 	}
-	if in.ExpiresAt != nil && g.Amount < 0 {
+	if in.ExpiresAt != nil && (g.Amount < 0 || in.Refunds != "") {
 		m.add("expires_at", "must be left out if amount is negative")
 	} else if in.ExpiresAt != nil { // the state machine compares it with the time, because a repeated grant may have expired
 		var ok bool

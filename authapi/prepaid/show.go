@@ -57,6 +57,8 @@ type Grant struct {
 	ExpiresAt *string `json:"expires_at"`
 	// TakenFrom is set only for a negative grant.
 	TakenFrom *[]GrantPart `json:"taken_from"`
+	// Owed is set only for a refund. It is what no grant has covered.
+	Owed *int64 `json:"owed,omitempty"`
 }
 
 // GrantPart is what a negative grant has taken from another grant.

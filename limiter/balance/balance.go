@@ -164,6 +164,17 @@ func (a *Account) Withdraw(units int64) bool {
 	return true
 }
 
+// WithdrawFrom is like Withdraw, but begins with what is left of one grant, even if that has ended. If it reports false, the account
+// must be discarded.
+func (a *Account) WithdrawFrom(id GrantID, units int64) bool {
+	if i := slices.IndexFunc(a.Grants, func(g Grant) bool { return g.ID == id }); i >= 0 {
+		taken := a.Grants[i].take(units)
+		a.Withdrawn += taken
+		units -= taken
+	}
+	return a.Withdraw(units)
+}
+
 // Expire ends the grants whose time has come.
 func (a *Account) Expire(now int64) {
 	a.endIf(false, func(g *Grant) bool { return g.expiry() <= now })

@@ -91,6 +91,7 @@ type Entry struct {
 	// TakenFrom has the grants that a negative grant has taken from, in that order. Each Amount is what was taken. It is nil if there
 	// were no such grants, and below TakenFromLevel.
 	TakenFrom *[]balance.Grant `cbor:"120,keyasint,omitempty"`
+	Refund    *Refund          `cbor:"160,keyasint,omitempty"`
 }
 
 // TakenFromLevel is the cluster's level from which entries have TakenFrom.

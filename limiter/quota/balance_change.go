@@ -16,7 +16,7 @@ const (
 	Repeated Outcome = "repeated" // an earlier command has done the same
 	// Short means that a hold has not got its units, or that a balance was not deleted because it is not empty. The nodes now report
 	// and return what they have, so another attempt may succeed. From DatesLevel on, it can also mean that the command's dates do not
-	// fit the log's time. The command has moved that time, so its proposer can compute them again.
+	// fit the log's time. The command has moved that time, so its proposer can compute them again. The same holds for an outdated [Refund].
 	Short Outcome = "short"
 	// NotEmpty takes the place of Short for a balance that is not empty, from NoticesLevel on.
 	NotEmpty Outcome = "not_empty"
@@ -66,6 +66,8 @@ type NewGrant struct {
 	Reference string `cbor:"1,keyasint"`
 	Amount    int64  `cbor:"2,keyasint"`
 	ExpiresAt int64  `cbor:"3,keyasint,omitempty"` // 0 means never
+	// Refund requires a negative Amount, and RefundLevel.
+	Refund *Refund `cbor:"160,keyasint,omitempty"`
 }
 
 func (g *NewGrant) valid() bool {
@@ -73,6 +75,9 @@ func (g *NewGrant) valid() bool {
 		return false
 	}
 	withdraws := g.Amount < 0 && g.Amount >= -balance.MaxTotal && g.ExpiresAt == 0
+	if g.Refund != nil {
+		return withdraws && g.Refund.Lapsed >= 0 && g.Refund.Lapsed <= -g.Amount
+	}
 	return g.Amount > 0 || withdraws
 }
 
@@ -95,8 +100,11 @@ func (c *BalanceChange) valid() bool {
 	return true
 }
 
-// Level returns TermsLevel if the command needs it, and otherwise 0.
+// Level returns RefundLevel or TermsLevel if the command needs it, and otherwise 0.
 func (c *BalanceChange) Level() uint64 {
+	if c.Grant != nil && c.Grant.Refund != nil {
+		return RefundLevel
+	}
 	withdraws := c.Grant != nil && c.Grant.Amount < 0
 	if c.NewRefill != nil || withdraws {
 		return TermsLevel
@@ -181,6 +189,9 @@ func (s *Rules) grant(id ID, b *Balance, c *NewGrant, room int64) Outcome {
 		return AlreadyExpired
 	}
 	a := &b.Account
+	if c.Refund != nil && !c.Refund.fits(a) {
+		return Short
+	}
 	pooled := g.Amount > 0 && len(a.Open()) >= balance.MaxGrants
 	if pooled {
 		canPool := s.keepsTerms() && a.CanPool(g.ExpiresAt)
@@ -196,12 +207,9 @@ func (s *Rules) grant(id ID, b *Balance, c *NewGrant, room int64) Outcome {
 	e := Entry{Kind: EntryGranted, Amount: g.Amount, Grant: g}
 	switch {
 	case g.Amount < 0:
-		e.Kind = EntryWithdrawn
-		e.Amount = -g.Amount
-		before := a.Clone()
-		fits = a.Withdraw(-g.Amount)
-		if s.level >= TakenFromLevel {
-			e.TakenFrom = takenFrom(before.Grants, a.Grants)
+		e, fits = c.Withdraw(a, g)
+		if s.level < TakenFromLevel {
+			e.TakenFrom = nil
 		}
 	case pooled:
 		fits = a.AddToPool(&e.Grant) // only the entry remembers this grant and its pool

@@ -159,6 +159,7 @@ const (
 	//     A quota's record knows when each part had its last admission.
 	//   - Near a quota's end, a draw makes the other nodes return their allowances.
 	//   - A hold that has expired without a cost can still be settled.
+	//   - A negative grant can name the grant that it refunds.
 	Level16 = 16
 )
 

@@ -203,9 +203,9 @@ async function refund(visitor, id) {
   await spend((await sluice(`key create Production --owner ${id}`)).key, 40, 200);
   await visitor.visit('Owners');
   await visitor.press(`Refunded ${id}`);
-  await visitor.change('Withdraw credits: renders', { Amount: '100', Reference: 'refund_1' });
-  await visitor.see('It took 100 from “pay_1”');
-  await visitor.change('Refund: pay_2', { 'Withdrawn before': '100' });
+  await visitor.change('Refund: pay_2', { 'Only a part': '100', Reference: 'refund_1' });
+  await visitor.see('It took 100 from “pay_2”');
+  await visitor.change('Refund: pay_2', {});
   await visitor.figure('Remaining', '960');
   assert.deepEqual((await balanceOf(id)).grants.map((/** @type {Schemas['Grant']} */ g) => g.expires_at), [null, null]);
   await visitor.inspect('selling-refund');

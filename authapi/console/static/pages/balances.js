@@ -1,6 +1,6 @@
 // The prepaid balances of an owner or a key, with their grants, refills and entries.
 
-import { admin, api, everything, isOperator } from '../api.js';
+import { admin, api, isOperator } from '../api.js';
 import { change } from '../change.js';
 import { count, flag, fromLocal, minute, number, shell } from '../format.js';
 import { useChoices } from '../names.js';
@@ -164,7 +164,7 @@ const grantFields = () => fields(
   amountField('Amount'),
   field({ label: 'Reference', name: 'reference', required: true, hint: 'Such as the id of a payment or a ticket. Each reference counts only once.' }));
 
-/** @param {string} id @param {{amount: number, reference: string, expires_at?: string}} body */
+/** @param {string} id @param {Schemas['GrantRequest']} body */
 function grantCall(id, body) {
   const input = { path: { id }, body };
   return isOperator() ? admin('POST /v1/balances/{id}/grants', input) : api('post', '/api/v1/balances/{id}/grants', input);
@@ -173,7 +173,7 @@ function grantCall(id, body) {
 /** @param {Schemas['Grant']} g */
 function granted(g) {
   const text = `“${g.reference}” ${g.amount < 0 ? 'withdrew' : 'added'} ${count(Math.abs(g.amount), 'credit')} on ${minute(g.created_at)}.`;
-  return g.taken_from ? `${text} It ${takenFrom(g.taken_from)}.` : text;
+  return `${text}${g.taken_from ? ` It ${takenFrom(g.taken_from)}.` : ''}${g.owed ? ` The customer owes ${count(g.owed, 'credit')} of them.` : ''}`;
 }
 
 /**
@@ -201,52 +201,32 @@ const grant = (b) => change({
 /** @param {Balance} b */
 const withdraw = (b) => change({
   title: `Withdraw credits from “${b.policy}”`, action: 'Withdraw credits', danger: true,
-  effect: 'This is for a partial refund. It takes from the grants that would be spent last. To undo a whole payment, use “Refund” beside its grant. If the balance has too few credits, the customer owes the rest, and the next grant or refill pays it.',
+  effect: 'This takes from the grants that would be spent last. To undo a payment, or a part of it, use “Refund” beside its grant. If the balance has too few credits, the customer owes the rest, and the next grant or refill pays it.',
   body: grantFields(),
   ...granting(b, -1),
 });
 
-/** Returns how much of a grant was used, or undefined if the grant has no last entry yet. @param {string} id @param {string} grantID */
-async function usedOf(id, grantID) {
-  for await (const page of everything((cursor) => entriesCall(id, cursor, 100))) {
-    const newest = page.data.find((e) => e.grant_id === grantID);
-    if (newest) return newest.used ?? undefined;
-  }
-}
-
-/** Waits some seconds, in which the nodes report the last costs of a revoked grant. @type {typeof usedOf} */
-async function awaitUsed(id, grantID) {
-  for (let tries = 10; ; tries--) {
-    const used = await usedOf(id, grantID);
-    if (used !== undefined || tries === 0) return used;
-    await new Promise((resolve) => setTimeout(resolve, 500));
-  }
-}
-
 /** @param {Balance} b @param {string} grantID @param {string} reference */
 const refundButton = (b, grantID, reference) => button('Refund', () => refund(b, grantID, reference), { of: reference });
 
-/** Both steps can be repeated. @param {Balance} b @param {string} grantID @param {string} reference */
-function refund({ id }, grantID, reference) {
-  const path = { id, grant_id: grantID };
-  let earlier = 0;
-  change({
-    title: `Refund “${reference}”`, action: 'Refund', danger: true,
-    effect: 'This undoes the whole payment in two steps. It revokes the grant, as the command below does. Then it withdraws the part that the customer has used, which the customer may then owe. Sluice does not tell your payment provider.',
-    body: amountField('Withdrawn before', { min: 0, required: false, placeholder: '0', hint: 'Credits that you have withdrawn for partial refunds of this payment.' }),
-    /** @returns {Call<unknown>} */
-    call(v) {
-      earlier = +v.amount;
-      return isOperator() ? admin('POST /v1/balances/{id}/grants/{grant_id}/revoke', { path }) : api('delete', '/api/v1/balances/{id}/grants/{grant_id}', { path });
-    },
-    command: () => command('revoke', id, grantID),
-    async done() {
-      const used = await awaitUsed(id, grantID);
-      if (used === undefined) {
-        return note('The grant is revoked, but its used part is not withdrawn, because running requests may still spend it. When “Entries” shows how much was used, withdraw that. A pooled grant that is used up gets no such entry, so withdraw its whole amount.', 'warn');
-      }
-      if (used === earlier) return 'The grant is revoked.';
-      return `The grant is revoked. ${granted(await grantCall(id, { amount: earlier - used, reference: `refund of ${grantID}` }).send())}`;
-    },
-  });
-}
+/** What the refund of a whole payment would do. */
+const refundPreview = component((/** @type {{id: string, refunds: string}} */ { id, refunds }) => {
+  const preview = useData(() => grantCall(id, { refunds, reference: 'preview of a refund', dry_run: true }).send(), [id, refunds]);
+  return loaded(preview, (g) => note([
+    `${count(-g.amount, 'credit')} of this payment can be refunded.`,
+    ...(g.taken_from ?? []).map((part) => `That takes ${number(part.amount)} from “${part.reference}”.`),
+    g.owed ? `The customer then owes ${number(g.owed)} more.` : '',
+  ].join(' '), 'warn'));
+});
+
+/** @param {Balance} b @param {string} refunds @param {string} reference */
+const refund = ({ id }, refunds, reference) => change({
+  title: `Refund “${reference}”`, action: 'Refund', danger: true,
+  effect: 'This undoes the payment, with the credits that the customer has used. Sluice does not tell your payment provider.',
+  body: [refundPreview({ id, refunds }), fields(
+    amountField('Only a part', { required: false, placeholder: 'all' }),
+    field({ label: 'Reference', name: 'reference', hint: 'A part needs one, such as the id of the refund.' }))],
+  call: (v) => grantCall(id, { refunds, amount: v.amount ? -v.amount : undefined, reference: v.reference || undefined }),
+  command: (v) => command('grant', id, v.amount || false, flag('refund', refunds), flag('reference', v.reference)),
+  done: (g, status) => repetition(g, status) || granted(g),
+});

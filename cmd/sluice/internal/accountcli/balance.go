@@ -292,9 +292,10 @@ func writeBalanceEntry(w io.Writer, e *prepaid.Entry) error {
 
 type balanceGrantCommand struct {
 	balanceArgument
-	Amount    int64   `arg:"" help:"Units to add."`
-	Withdraw  bool    `help:"Deduct the units instead, as for a partial refund. They come from the grants that would be spent last. To undo a whole payment, use 'sluice balance revoke'."`
-	Reference string  `required:"" placeholder:"TEXT" help:"Name of the grant, such as the id of a payment. Repeating a reference adds nothing."`
+	Amount    *int64  `arg:"" optional:"" help:"Units to add. With --refund, the units to take back (default: all that are left to refund)."`
+	Refund    *string `placeholder:"GRANT" help:"Undo the grant with this id, or a part of it. The customer may then owe what they have used of it."`
+	Withdraw  bool    `help:"Deduct the units instead. They come from the grants that would be spent last."`
+	Reference *string `placeholder:"TEXT" help:"Name of the grant, such as the id of a payment (required with an amount). Repeating a reference changes nothing."`
 	Expires   *string `placeholder:"TIME" help:"When the unused units expire: RFC 3339, a date, or a duration such as 90d (default: never)."`
 	Note      string  `placeholder:"TEXT" help:"Reason, for the audit log. Only operators and sellers can read it."`
 	adminclient.Flags
@@ -303,15 +304,28 @@ type balanceGrantCommand struct {
 // Run adds the grant and prints it.
 func (c *balanceGrantCommand) Run(ctx context.Context, env shell.Env) (err error) {
 	var in adminapi.GrantRequest
-	if c.Withdraw && c.Amount > 0 {
-		c.Amount = -c.Amount
+	switch {
+	case c.Amount == nil && c.Refund == nil:
+		return shell.Usagef("give an amount, or --refund")
+	case (c.Amount != nil || c.Reference != nil) && shell.TextOf(c.Reference) == "":
+		return shell.Usagef("give a --reference, such as the id of the payment")
+	case c.Refund != nil:
+		if err := checkID(*c.Refund, "grant", "grt_"); err != nil {
+			return err
+		}
 	}
-	in.Amount, in.Reference, in.Note = jsonIf(true, c.Amount), c.Reference, c.Note
+	if (c.Withdraw || c.Refund != nil) && c.Amount != nil && *c.Amount > 0 {
+		*c.Amount = -*c.Amount
+	}
+	in.Amount, in.Reference, in.Refunds, in.Note = jsonIf(c.Amount != nil, c.Amount), shell.TextOf(c.Reference), shell.TextOf(c.Refund), c.Note
 	if in.ExpiresAt, err = shell.Expiry(env, "--expires", c.Expires, time.Now()); err != nil {
 		return err
 	}
 	return askBalance(ctx, &c.Flags, env, c.Balance, adminapi.CreateGrant.For(c.Balance), in, func(w io.Writer, g operator.Granted) error {
 		line := grantLine(g.Grant)
+		if g.Owed != nil && *g.Owed > 0 {
+			line += fmt.Sprintf("\n! No grant covered %d of them, so the customer owes those.", *g.Owed)
+		}
 		if g.Repeated {
 			line += "\n! This reference was granted before, so nothing was added."
 		}
