@@ -8,7 +8,8 @@ import (
 
 // This file compares the routes of different hosts, for the checks of forward-auth proxies. Package route compares what a route says itself.
 
-// CompareSites prepares [Set.Sites]. noPreflights is as in [route.Request]. Call it once, after [Set.UseIssuers] and before the set is used.
+// CompareSites prepares [Set.Sites]. noPreflights is as in [route.Request]. Call it once, after [Set.UseIssuers] and
+// [Set.UseBarriers], and before the set is used.
 func (set *Set) CompareSites(noPreflights bool) {
 	set.sites = set.matcher.CompareSites(noPreflights, set.counting)
 }
@@ -16,11 +17,16 @@ func (set *Set) CompareSites(noPreflights bool) {
 // Sites returns the result of [Set.CompareSites], which may be nil.
 func (set *Set) Sites() *route.Sites { return set.sites }
 
-// counting returns a text that two routes have in common if they have the same issuers, policies and prices.
+// counting returns a text that two routes have in common if they have the same issuers, barriers, policies and prices.
 func (set *Set) counting(r *route.CompiledRoute) string {
 	var b []byte
 	for i := range set.audiences {
 		b = fmt.Append(b, set.audiences[i].ValidAt(r))
+	}
+	if set.barriers != nil {
+		for _, barrier := range set.barriers[r.Slot()] {
+			b = fmt.Append(b, " ", barrier.Issuer, barrier.Methods, barrier.Finding)
+		}
 	}
 	for _, p := range set.policies.configured {
 		if p.Shadow || !p.hasRoute(r.Name) { // trying a policy out must refuse nothing

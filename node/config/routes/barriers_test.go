@@ -145,3 +145,21 @@ func TestBarriers_RefuseOnlyDoubtfulTokens(t *testing.T) {
 		})
 	}
 }
+
+// A check without a site stands for every host, so a client must not get past a barrier by naming a host that has none.
+func TestBarriers_MakeHostsUnequal(t *testing.T) {
+	t.Parallel()
+	w := newWays(t)
+	w.store(routeList(
+		`name = "a", path = "/admin"`+onA+staff, `name = "a-export", path = "/admin/export"`+onA+plain,
+		`name = "b", path = "/admin"`+onB+staff, `name = "b-export", path = "/admin/export", bypasses = ["b"]`+onB+plain,
+	))
+	key := w.PutKey(func(k *state.APIKey) { k.OrganizationID = "org_seller" })
+	for site, want := range map[string]int{"*": 403, "a.example": 403, "b.example": 200} {
+		got := w.Do("GET", "/api/v1/auth/verify", "", "X-API-Key", key, "X-Forwarded-For", "198.51.100.1",
+			"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/admin/export", "X-Forwarded-Host", "b.example", "X-Forwarded-Site", site)
+		if got.Status != want {
+			t.Errorf("the site %s: got %d %s, want %d", site, got.Status, got.Body, want)
+		}
+	}
+}
