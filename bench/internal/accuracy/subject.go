@@ -29,7 +29,7 @@ func (a *Accuracy) subject(ctx context.Context, f *fixture.Fixture, crew *crew) 
 		return a.given(crew)
 	}
 	a.Progress(Progress{Doing: "preparing an account"})
-	return &maker{a, f}, f.Open(ctx, a.Token, a.Organization)
+	return &maker{Accuracy: a, fixture: f}, f.Open(ctx, a.Token, a.Organization)
 }
 
 // probe lets an operator ask which algorithm the cluster applies to keys, unless the options name one. It returns a key for
@@ -116,13 +116,18 @@ const keyName = "bench accuracy"
 // maker makes a key for each measurement.
 type maker struct {
 	*Accuracy
-	fixture *fixture.Fixture
+	fixture  *fixture.Fixture
+	admitted bool // the fixture's organization has passed a check
 }
 
 func (m *maker) limits(asked []int64) []int64 { return asked }
 
 func (m *maker) key(ctx context.Context, limit int64) (string, Rule, error) {
 	key, err := m.fixture.NewKey(ctx, fixture.KeySpec{Name: keyName, Limit: fixture.Limit{Limit: limit, Window: m.Window}, Demand: m.demand})
+	if err == nil && !m.admitted {
+		err = m.fixture.CheckAdmitted(ctx)
+		m.admitted = err == nil
+	}
 	rule := Rule{Limit: limit, Window: m.Window, Sliding: !m.Fixed && !m.Tokens}
 	if m.Tokens {
 		rule.Burst = limit

@@ -142,6 +142,16 @@ func (c *Client) OrganizationOf(ctx context.Context, credential string) (string,
 	return answer.Auth.OrganizationID, nil
 }
 
+// CheckAdmitted returns an error if [CredentialCheck] refuses the credential's organization.
+func (c *Client) CheckAdmitted(ctx context.Context, credential string) error {
+	status, _, _, err := c.send(ctx, http.MethodGet, CredentialCheck, credential, "", nil)
+	if status == http.StatusForbidden {
+		return errors.New("a check admits only sellers and organizations with a plan: pass --admin, so that the bench can admit its own, " +
+			"or a credential of such an organization")
+	}
+	return err
+}
+
 // RequiredScopes sends a GET request to a route. If the key lacks a scope, it returns those that the route asks for (RFC 6750).
 func (c *Client) RequiredScopes(ctx context.Context, path, key string) ([]string, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.base+path, nil)

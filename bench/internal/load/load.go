@@ -264,6 +264,7 @@ func (l Load) Run(ctx context.Context) (out *Report, err error) {
 		n := scenario.needs
 		want.tokens, want.accounts, want.keys = want.tokens || n.tokens, want.accounts || n.accounts, want.keys || n.keys
 		want.manager, want.manyKeys, want.route = want.manager || n.manager, want.manyKeys || n.manyKeys, want.route || n.route
+		want.admission = want.admission || n.admission
 	}
 	if err := p.prepare(ctx, want); err != nil {
 		return out, err

@@ -70,7 +70,13 @@ func (p *preparer) prepare(ctx context.Context, want needs) (err error) {
 		err = p.fixture.Open(ctx, p.keys[0], p.load.Organization)
 	}
 	p.organization = p.fixture.Organization
-	return err
+	switch {
+	case err != nil || !want.admission:
+		return err
+	case want.tokens && len(p.load.Operators) == 0:
+		return p.api.CheckAdmitted(ctx, p.tokens[0])
+	}
+	return p.fixture.CheckAdmitted(ctx)
 }
 
 func (p *preparer) makeAccounts(ctx context.Context, want needs) error {

@@ -33,6 +33,7 @@ type needs struct {
 	manyKeys               bool // as many API keys as there are keys; otherwise a few
 	manager                bool // a key that creates keys
 	addresses              bool // by default from many
+	admission              bool // the callers' organization must be a seller, or have a plan
 	route                  bool // keys need the scopes of the route at Load.Path
 }
 
@@ -76,8 +77,8 @@ const Mixed = "mixed"
 // Scenarios returns all scenarios except Mixed.
 func Scenarios() []Scenario {
 	return []Scenario{
-		{Name: "verify-jwt", Describe: "the forward-auth check with access tokens", needs: needs{tokens: true}, make: verifyJWT, unit: "checks"},
-		{Name: "verify-key", Describe: "the forward-auth check with API keys", needs: needs{keys: true, manyKeys: true}, make: verifyKey, unit: "checks"},
+		{Name: "verify-jwt", Describe: "the forward-auth check with access tokens", needs: needs{tokens: true, admission: true}, make: verifyJWT, unit: "checks"},
+		{Name: "verify-key", Describe: "the forward-auth check with API keys", needs: needs{keys: true, manyKeys: true, admission: true}, make: verifyKey, unit: "checks"},
 		{Name: "verify-anonymous", Describe: "the forward-auth check without a credential: a 401 that spends the limit", needs: needs{addresses: true}, make: verifyAnonymous, unit: "checks"},
 		{Name: "limits-check", Describe: "the check API, one check a request", needs: needs{keys: true}, make: limitsCheck, unit: "checks"},
 		{Name: "login", Describe: "sign-in with a password", needs: needs{accounts: true, addresses: true}, make: login, unit: "sign-ins"},

@@ -205,7 +205,11 @@ func TestBench_StopsAtTheCeiling_Long(t *testing.T) {
 			t.Errorf("%s: %v\n%s", line, err, out)
 		}
 	}
-	if run := benchJSON[bench.LoadReport](t, "run --rate 20 --keys 2 --duration 1s --warmup 0s --target "+c.URLs[0]); run.Steps[0].Admitted == 0 {
+	low := "run --rate 20 --keys 2 --duration 1s --warmup 0s --target " + c.URLs[0]
+	if out, err := benchCommand(t, low).CombinedOutput(); err == nil || !strings.Contains(string(out), "pass --admin") {
+		t.Errorf("checks for an account that nobody has admitted: %v\n%s", err, out)
+	}
+	if run := benchJSON[bench.LoadReport](t, low+" --scenario limits-check"); run.Steps[0].Admitted == 0 {
 		t.Errorf("a load below the ceiling: %+v", run)
 	}
 }

@@ -36,6 +36,7 @@ func TestBenchRun_EveryScenario_Long(t *testing.T) {
 		t.Helper()
 		html, output := filepath.Join(t.TempDir(), "report.html"), filepath.Join(t.TempDir(), "report.json")
 		stdout, stderr, err := runBench(t, append([]string{"--target", targets, "--scenario", name, "--duration", "1s", "--warmup", "0s", "--concurrency", "4",
+			"--admin", harness.NodeSetting(t, c, 1, "admin"),
 			"--users", "2", "--keys", "5", "--json", "--html", html, "--output", output}, args...)...)
 		if err != nil {
 			t.Fatalf("%s: %v\n%s%s", name, err, stdout, stderr)
