@@ -193,10 +193,9 @@ func (x *exchange) readLate(c *edge.Call, out *outgoing, err error) (reads bool)
 		b.drain = time.AfterFunc(maxDrain, func() { x.cancel(errClientGone) })
 	}
 	x.hold(c, nil, heldForCost)
-	timeout := x.route.errNoResponse()
 	go func() {
 		defer x.gateway.recovered("late response")
-		defer x.endWith(timeout)
+		defer x.endWith(nil) // the record has the 504 already
 		if r := <-out.responded; r.err == nil {
 			b.readUnseen(&out.response)
 		}
