@@ -395,6 +395,8 @@ func (s *Service) decide(c *edge.Call, q *check) (v verdict, err error) {
 	switch bad, refused := errors.AsType[*web.Problem](err); {
 	case err == nil:
 		v.code, v.holdID = codeValid, cmp.Or(q.opened, q.HoldID)
+	case refused && bad.Errors != nil: // the service's mistake, and not its customer's
+		return v, err
 	case refused:
 		v.code, v.detail, v.reason = bad.Code, bad.Detail, bad.Reason
 	case errors.Is(err, policy.ErrRefused) && q.Credential == nil:
