@@ -175,7 +175,11 @@ func once(run func(*Config) []Finding) func(*Inputs) []Finding {
 		if in.Before != nil && len(run(&in.Before.Config)) > 0 {
 			return nil
 		}
-		return run(&in.Live.Config)
+		found := run(&in.Live.Config)
+		for i := range found {
+			found[i].Once = true
+		}
+		return found
 	}
 }
 

@@ -29,15 +29,18 @@ func (lv *Live) findings() []config.Finding {
 	defer lv.review.mu.Unlock()
 	if in, running := lv.inputs(); running != lv.review.of {
 		found := config.Check(in)
-		lv.logFindings(config.Without(found, lv.review.found))
+		lv.logFindings(config.Without(found, lv.review.found), lv.review.of != nil)
 		lv.review.of, lv.review.found = running, found
 	}
 	return lv.review.found
 }
 
-func (lv *Live) logFindings(found []config.Finding) {
+// logFindings logs what a start or a reload finds, or else the new findings of a change.
+func (lv *Live) logFindings(found []config.Finding, ofChange bool) {
 	for _, f := range config.Abridged(found) {
-		lv.log.Warn(f.Check, "component", "settings", "setting", f.Setting, "problem", f.String())
+		if ofChange || !f.Once {
+			lv.log.Warn(f.Check, "component", "settings", "setting", f.Setting, "problem", f.String())
+		}
 	}
 }
 
@@ -56,14 +59,14 @@ func (lv *Live) CheckReload(next config.Config) {
 		live = config.LiveSettings{Config: next}
 	}
 	in.Own, in.Live = &next, &live
-	lv.logFindings(config.Check(in))
+	lv.logFindings(config.Check(in), false)
 }
 
 // Uncured returns a note for each finding in force for which new settings would be refused.
 func (lv *Live) Uncured() (notes []string) {
 	for _, f := range config.Abridged(lv.findings()) {
 		if f.Refused {
-			notes = append(notes, "the settings have a finding, so the nodes refuse the requests that it would let in, and every apply that keeps it: "+f.String())
+			notes = append(notes, "the settings have a finding, so the nodes refuse every apply that keeps it, and any request that it would let in: "+f.String())
 		}
 	}
 	return notes

@@ -13,6 +13,8 @@ type Finding struct {
 
 	// Refused means that new settings with the finding are refused. Any other finding is a warning.
 	Refused bool
+	// Once means that only the change which causes the finding logs it, and no later start.
+	Once bool
 	// Subject tells whether two versions of the settings have the same finding. So it has names, and no positions or limits.
 	// If it is "", the text tells.
 	Subject string
