@@ -155,7 +155,12 @@ func TestSuspension_MembersKeepTheirAccounts(t *testing.T) {
 
 func TestSuspension_EndsStreamsAndThePlan(t *testing.T) {
 	t.Parallel()
-	s := openShop(t, nil, func(c *authapi.Config) { c.Limit.Plans["large"] = apitest.Rule(5e6) })
+	s := openShop(t, nil, func(c *authapi.Config) {
+		c.Limit.Plans["large"] = apitest.Rule(5e6)
+		for i := range c.Routes {
+			c.Routes[i].Rules[0].Plans = nil
+		}
+	})
 	p := s.Register()
 	team := s.Team(p)
 	if _, err := s.Server.SetPlan(t.Context(), apitest.Operator, team, "large"); err != nil {

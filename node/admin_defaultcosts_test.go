@@ -69,7 +69,7 @@ func TestStatus_NamesStreamsWithoutACost(t *testing.T) {
 	text := fmt.Sprintf(`routes = [{ name = "chat", path = "/chat", exact = true, upstream = %q, rules = [{ methods = ["POST"], anonymous = true }] }]
 [limits]
 anonymous = { limit = 100000, window = "1m" }
-policies = [{ name = "work", by = ["address"], routes = ["chat"], limit = 100000, window = "1m", cost_fields = ["n"], cost_per_event = 2 }]`, upstream.URL)
+policies = [{ name = "work", by = ["address"], routes = ["chat"], limit = 100000, window = "1m", cost_fields = ["n"], cost_default = 9, cost_per_event = 2 }]`, upstream.URL)
 	nodetest.Exchange(t, "PUT", nodetest.AdminURL(m)+"/settings", "", node.SettingsPut{Text: &text, ExpectedVersion: new(uint64)}, nil, 200)
 	for streams := 1; streams <= 5; streams++ {
 		nodetest.Exchange(t, "POST", nodetest.PublicURL(m)+"/chat", "", nil, nil, 200)

@@ -59,7 +59,7 @@ func TestStatus_NamesAPIHostsAfterAMisdirectedCall(t *testing.T) {
 	m := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Generous)).Members[0]
 	text := fmt.Sprintf(`routes = [{ name = "app", path = "/", upstream = %q, rules = [{ methods = ["*"] }] }]`, upstream.URL)
 	nodetest.Exchange(t, "PUT", nodetest.AdminURL(m)+"/settings", "", node.SettingsPut{Text: &text, ExpectedVersion: new(uint64)}, nil, 200)
-	token := nodetest.SignUp(t, m, "ada").Token
+	token := nodetest.SignUpSeller(t, m, "ada").Token
 
 	for _, step := range []struct {
 		path    string

@@ -197,7 +197,7 @@ func TestQuota_ExplainedWithItsHold(t *testing.T) {
 			MaxBodyBytes: 1 << 10, MaxRequests: 10, MaxFails: 1, MaxWebSockets: 1, Rules: []node.RouteRuleConfig{{Methods: []string{"GET"}, Cost: 1}},
 		}}
 		p := &cfg.Limits.Policies[0]
-		p.Routes, p.CostHeader, p.Hold = []string{"llm"}, "x-cost", 600
+		p.Routes, p.CostHeader, p.CostDefault, p.Hold = []string{"llm"}, "x-cost", 600, 600
 	})
 	m := c.Members[0]
 	for _, status := range []int{200, 429} {

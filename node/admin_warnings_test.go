@@ -84,7 +84,7 @@ func startWarnedNode(t *testing.T, trusted ...string) *warnedNode {
 		cfg.TrustedProxies = trusted
 	}))
 	n.Member = n.cluster.Members[0]
-	n.user = nodetest.SignUp(t, n.Member, "ada")
+	n.user = nodetest.SignUpSeller(t, n.Member, "ada")
 	n.apply(0, strings.ReplaceAll(warnedSettings, "UPSTREAM", upstream.URL))
 	return n
 }
@@ -297,7 +297,7 @@ func TestWarnings_RefusedEditsNeedMoreThanOneCustomerAfterASuccess(t *testing.T)
 	for _, name := range []string{"bob", "cleo"} {
 		refuse(true)
 		n.want(warning.EditRefused, "", false)
-		n.user = nodetest.SignUp(t, n.Member, name)
+		n.user = nodetest.SignUpSeller(t, n.Member, name)
 	}
 	refuse(true)
 	n.want(warning.EditRefused, "route chat", true)

@@ -40,8 +40,8 @@ func withGRPC(_ int, cfg *node.Config) {
 	cfg.RoutesDefault = "allow"
 	cfg.Limits.Anonymous = node.RuleConfig{Limit: 50, Window: long, Algorithm: "fixed_window"}
 	cfg.Limits.Policies = []node.PolicyConfig{
-		{Name: "by-user", By: []string{"descriptor"}, RuleConfig: node.RuleConfig{Limit: 60, Window: long, Algorithm: "fixed_window"}},
-		{Name: "of-all", By: []string{"descriptor"}, RuleConfig: node.RuleConfig{Limit: 150, Window: long, Algorithm: "sliding_window"}},
+		{Name: "by-user", By: []string{"descriptor"}, Charge: "before", RuleConfig: node.RuleConfig{Limit: 60, Window: long, Algorithm: "fixed_window"}},
+		{Name: "of-all", By: []string{"descriptor"}, Charge: "before", RuleConfig: node.RuleConfig{Limit: 150, Window: long, Algorithm: "sliding_window"}},
 	}
 	cfg.Limits.Descriptors = []node.DescriptorConfig{
 		{Domain: "edge", Entries: []node.DescriptorEntryConfig{{Key: "user"}}, Policy: "by-user"},

@@ -27,7 +27,7 @@ func TestKeyUsage_OverNodes(t *testing.T) {
 		})
 		uses++
 		from = fmt.Sprintf("192.0.2.%d", uses)
-		c.want(c.call(node, "GET", "/api/v1/auth/verify", nil, "X-API-Key", secret, "X-Forwarded-For", from), 200)
+		c.want(c.call(node, "GET", "/api/v1/auth/verify?scope=events:read", nil, "X-API-Key", secret, "X-Forwarded-For", from), 200)
 	}
 	shows := func(node int) error {
 		r := c.want(c.call(node, "GET", "/api/v1/api-keys/"+id, nil, "Authorization", "Bearer "+token), 200)

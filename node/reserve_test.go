@@ -64,7 +64,7 @@ func TestReserve_SurvivesAFloodOfTheAccessLog(t *testing.T) {
 	path := filepath.Join(dir, "access.log")
 	m := startOnFullVolume(t, dir, room, func(cfg *node.Config) { cfg.AccessLog.Path = path })
 	keys, verify := nodetest.PublicURL(m)+"/api/v1/api-keys", nodetest.PublicURL(m)+"/api/v1/auth/verify"
-	anna := nodetest.SignUp(t, m, "anna")
+	anna := nodetest.SignUpSeller(t, m, "anna")
 	var key struct{ ID, Key string }
 	newKey := map[string]string{"name": "k", "organization_id": anna.Org}
 	nodetest.Exchange(t, "POST", keys, anna.Token, newKey, &key, http.StatusCreated)

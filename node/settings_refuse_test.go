@@ -75,7 +75,7 @@ func (r *reseller) settings(provider, authority string) string {
 		upstream = %q
 		upstream_ca_file = %q
 		upstream_headers = %q
-		rules = [{ methods = ["*"] }]`, r.provider.URL, r.path(authority), provider, r.path("own.crt"), r.path("headers"))
+		rules = [{ methods = ["*"], plans = ["none"] }]`, r.provider.URL, r.path(authority), provider, r.path("own.crt"), r.path("headers"))
 }
 
 // apply stores the next version, through a member or through the nodes' settings_file.

@@ -27,7 +27,7 @@ func TestStart_HoldsNoProbe_Long(t *testing.T) {
 func holdRequests(t *testing.T, probesWithin time.Duration) {
 	disks := make(nodetest.Disks, 3)
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Generous), nodetest.WithOptions(disks.Options))
-	p := nodetest.SignUp(t, c.Members[0], "anna")
+	p := nodetest.SignUpSeller(t, c.Members[0], "anna")
 	var key struct{ ID, Key string }
 	nodetest.Exchange(t, "POST", nodetest.PublicURL(c.Members[0])+"/api/v1/api-keys", p.Token, map[string]any{"name": "first", "organization_id": p.Org, "scopes": []string{"limits:check"}}, &key, 201)
 	i := c.Followers()[0]

@@ -1,6 +1,7 @@
 package gateway_test
 
 import (
+	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -120,7 +121,6 @@ func TestPrices(t *testing.T) {
 		"a kill":                          {modelRows, duringResponse((*billingFixture).kill), bill{5, 5, 5, 500, 0, 0, 1}},
 		"a change during the answer":      {modelRows, (*billingFixture).changePricesDuringResponse, served(2 * statedCost)},
 		"a fixed price":                   {fixedRows, says(`{"n":30}`), served(fixedPrice)},
-		"a fixed price is its advance":    {fixedRows, beforeResponse((*billingFixture).kill), bill{5, 5, 0, fixedPrice, 0, 0, 1}},
 		"a fixed price is refunded":       {fixedRows, responds(500, status(500)), bill{}},
 		"a fixed price by a header":       {pictureRows, responds(200, tagHeader), served(fixedPrice)},
 		"a fixed price without a tag":     {pictureRows, says(`{}`), served(highCost)},
@@ -144,6 +144,24 @@ func TestPrices(t *testing.T) {
 			tt.run(s)
 			apitest.WaitFor(t, func() error { return s.check("admitted", tt.want) })
 		})
+	}
+}
+
+// All policies of setPrices refund a 500, so a node that dies before the status must bill nothing.
+func TestPrices_AKillBillsNoPriceThatMayBeRefunded(t *testing.T) {
+	t.Parallel()
+	s := newBillingFixture(t)
+	s.setPrices("priced", fixedRows)
+	beforeResponse((*billingFixture).kill)(s)
+	apitest.WaitFor(t, func() error {
+		got := bill{rate: s.units("rate"), quota: s.units("quota"), pricedQuota: s.units("priced_quota"), pricedBalance: s.units("priced_balance")}
+		if want := (bill{rate: routeCost}); got != want {
+			return fmt.Errorf("usage has %+v, want %+v", got, want)
+		}
+		return nil
+	})
+	if got := s.Advances("priced_quota", billingQuota, "org_1"); got != fixedPrice {
+		t.Errorf("the running request has an advance of %d, want its price", got)
 	}
 }
 

@@ -15,7 +15,7 @@ var mayBeNumbers = []string{
 	"limiter/quota.BookingsLevel", "limiter/quota.OffersLevel", "limiter/quota.TermsLevel",
 	"limiter/quota.AdvancesLevel", "limiter/quota.LossesLevel", "limiter/quota.RenewalsLevel", "limiter/quota.PeriodEndLevel",
 	"limiter/quota.WholeCostLevel", "limiter/quota.ErasLevel", "limiter/quota.TakenFromLevel", "limiter/quota.DatesLevel",
-	"limiter/quota.NoticesLevel", "limiter/quota.StrictLevel",
+	"limiter/quota.NoticesLevel", "limiter/quota.StrictLevel", "limiter/quota.LateSettlementLevel", "limiter/quota.RefundLevel",
 	"raftfsm/state.TypeRaiseLevel", // the number of a command
 }
 

@@ -27,6 +27,7 @@ window = "month"
 limit = 20_000_000
 cost_fields = ["usage.completion_tokens"]
 cost_per_million = [15_000_000]
+cost_default = 4000
 hold = 4000
 `
 
@@ -86,8 +87,11 @@ func TestPeriods_HaveTheWholeCostOfTheirRequests(t *testing.T) {
 			if got := [2]uint64{s.reported(december), s.reported(january)}; got != [2]uint64{15_000_000, 0} {
 				t.Errorf("the reports of December and January have %v, want 15,000,000 and 0", got)
 			}
-			if left := s.call("acme", "/chat", 200).Get("RateLimit"); !strings.Contains(left, `"tokens";r=19996000;`) {
-				t.Errorf("January's first request leaves %s, want the limit less one advance", left)
+			// Remaining leaves out the other nodes' allowances, of up to 1 % each.
+			var left int
+			_, figure, _ := strings.Cut(s.call("acme", "/chat", 200).Get("RateLimit"), `"tokens";r=`)
+			if _, err := fmt.Sscanf(figure, "%d", &left); err != nil || left > 19_996_000 || left < 19_996_000-(nodes-1)*200_000 {
+				t.Errorf("January's first request leaves %s, want the limit less one advance", figure)
 			}
 		})
 	}

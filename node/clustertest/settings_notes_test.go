@@ -32,7 +32,7 @@ func TestSettings_RefusalsAndNotes(t *testing.T) {
 		{text: "[limits.user]\nlimit = 5\n", note: "plans.pro is removed: 2 organizations lose their plan", removes: "the live section plans; the plan pro"},
 		{text: "auth.registration = 'closed'\n[[routes]]\nhost = \"a.example\"\npath = \"/\"\nrules = [{ methods = [\"GET\"] }]\n" +
 			"[[routes]]\nhost = \"b.example\"\npath = \"/\"\nrules = [{ methods = [\"GET\"], anonymous = true }]\n",
-			note: "a client can choose weaker rules", removes: "the live section limits.user"},
+			note: "These hosts have unequal routes", removes: "the live section limits.user"},
 	} {
 		var checked, applied node.SettingsApplied
 		for _, p := range []node.AdminProblem{

@@ -41,7 +41,7 @@ func TestSettings_WarnOfAMissingSeller(t *testing.T) {
 
 	const want = "the seller " + unknown + " of the issuer https://a.example/ does not exist"
 	twoAudiences := withIssuer(ofSeller(unknown))
-	twoAudiences[1] = strings.Replace(twoAudiences[1], `"api"`, `["api", "web"]`, 1)
+	twoAudiences[1] = strings.Replace(twoAudiences[1], `"api"`, `["api", "web"], routes = ["*"]`, 1)
 	wantNotes(t, containing(s.preview(twoAudiences...), missing), want)
 	wantNotes(t, containing(s.apply(twoAudiences...), missing), want)
 	s.shows("/cluster", want)

@@ -268,13 +268,13 @@ func (h *history) changeSettings() {
 	policies := []string{
 		fmt.Sprintf(`{ name = "volume", by = ["owner"], routes = ["data"], window = "month", limit = %d, plan_limits = { business = 900 } }`, drawn(h, 20, 200)),
 		fmt.Sprintf(`{ name = "credits", by = ["owner"], routes = ["chat"], algorithm = "balance", %s }`,
-			drawn(h, "prices = [{ cost = 1 }]", "prices = [{ cost = 100 }]", `cost_header = "X-Cost", hold = 2`)),
+			drawn(h, "prices = [{ cost = 1 }]", "prices = [{ cost = 100 }]", `cost_header = "X-Cost", cost_default = 2, hold = 2`)),
 		fmt.Sprintf(`{ name = "parallel", by = ["owner"], routes = ["data", "chat"], algorithm = "slots", limit = %d }`, drawn(h, 1, 2, 20)),
 	}
 	for _, optional := range []string{
 		`{ name = "trial", by = ["owner"], plans = ["free"], window = "month", limit = 15 }`,
 		`{ name = "writes", by = ["key", "route", "address"], methods = ["POST"], routes = ["data", "chat"], limit = 12, ` + hourly + ` }`,
-		`{ name = "tokens", by = ["owner"], routes = ["data"], window = "month", limit = 100, cost_header = "X-Cost", hold = 8 }`,
+		`{ name = "tokens", by = ["owner"], routes = ["data"], window = "month", limit = 100, cost_header = "X-Cost", cost_default = 8, hold = 8 }`,
 		`{ name = "tried", by = ["owner"], shadow = true, limit = 1, ` + hourly + ` }`,
 	} {
 		if h.random.IntN(2) == 0 {

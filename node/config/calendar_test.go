@@ -19,8 +19,8 @@ func TestCalendarWindows(t *testing.T) {
 		}
 	}
 	next, err := cfg.WithSettings("new", "[limits.user]\nwindow = \"week\"\nanchor_day = 7")
-	if err != nil || len(cfg.LiveChanges(&next.Config)) != 1 || len(cfg.BucketNotes(&next.Config)) != 1 {
-		t.Errorf("another anchor day is not shown as one change that counts from zero: %v", err)
+	if err != nil || len(cfg.LiveChanges(&next.Config)) != 1 || len(Removed(&LiveSettings{Config: cfg}, &next).Keys) != 1 {
+		t.Errorf("another anchor day is not shown as one change that removes the running periods: %v", err)
 	}
 	for lines, want := range map[string]string{
 		`window = "monthly"`:                           `calendar windows are "day"`,

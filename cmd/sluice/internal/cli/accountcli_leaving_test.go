@@ -18,6 +18,7 @@ type madeKey struct{ ID, Key string }
 func colleagueWithKeys(o operatorAt) (backend, customer, personal madeKey) {
 	ada := nodetest.SignUp(o.t, o.m, "ada")
 	o.must("member add default ada --role admin")
+	o.must("org set-plan " + ada.Org + " gold")
 	create := func(credential string, body map[string]any) (made madeKey) {
 		nodetest.Exchange(o.t, "POST", nodetest.PublicURL(o.m)+"/api/v1/api-keys", credential, body, &made, http.StatusCreated)
 		return made

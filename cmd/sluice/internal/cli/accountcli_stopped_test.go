@@ -19,6 +19,7 @@ func TestAccounts_NameTheKeysThatStop(t *testing.T) {
 		return made
 	}
 	shop := create("organizations", ada.Token, map[string]any{"name": "Shop"}).ID
+	o.must("org set-plan " + shop + " gold")
 	backend := create("api-keys", ada.Token, map[string]any{"name": "backend", "organization_id": shop, "scopes": []string{"api-keys:manage"}})
 	customer := create("api-keys", backend.Key, map[string]any{"name": "customer", "organization_id": shop})
 	for _, stop := range []string{"disable", "revoke"} {

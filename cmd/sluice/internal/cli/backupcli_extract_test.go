@@ -48,7 +48,7 @@ func (o operatorAt) wantKeys(want int, secrets ...string) {
 	o.t.Helper()
 	for i, secret := range secrets {
 		nodetest.WaitFor(o.t, fmt.Sprintf("key %d to get %d", i, want), func() error {
-			if status, _, body := nodetest.Send(o.t, "GET", nodetest.PublicURL(o.m)+"/api/v1/auth/verify", secret, nil); status != want {
+			if status, _, body := nodetest.Send(o.t, "GET", nodetest.PublicURL(o.m)+"/api/v1/auth/verify?anonymous=deny", secret, nil); status != want {
 				return fmt.Errorf("%d %s", status, body)
 			}
 			return nil

@@ -101,22 +101,22 @@ var checkSamples = map[string]checkSample{
 			"[[routes]]\nname = 'other'\npath = '/other'\nrules = [{ methods = ['*'] }]\n" + sampleIssuer + "routes = ['other']",
 	},
 	"a route takes the tokens of several issuers or audiences": {
-		says: "several issuers or audiences alike: app", live: sampleRoute + strings.Replace(sampleIssuer, "'api'", "['api', 'staff']", 1),
+		says: "several issuers or audiences alike: app", refused: true, live: sampleRoute + strings.Replace(sampleIssuer, "'api'", "['api', 'staff']", 1),
 	},
-	"a method is misspelled": {says: "does not match the method DELETE", live: strings.Replace(sampleRoute, "'*'", "'DELTE'", 1)},
+	"a method is misspelled": {says: "does not match the method DELETE", refused: true, live: strings.Replace(sampleRoute, "'*'", "'DELTE'", 1)},
 	"a route for some tokens takes every key": {
-		says: "but also every API key and user", live: sampleRoute + sampleIssuer + "routes = ['app']\nrequire.team = 'ours'",
+		says: "but also every API key and user", refused: true, live: sampleRoute + sampleIssuer + "routes = ['app']\nrequire.team = 'ours'",
 	},
 	"an issuer serves strangers too": {
 		// With pasted keys, the node does not ask the issuer for them.
-		says: "to others too", live: "[[auth.issuers]]\nissuer = 'https://gitlab.com'\naudience = 'api'\nrequire.ref = 'main'\njwks = '" + sampleKey + "'",
+		says: "to others too", refused: true, live: "[[auth.issuers]]\nissuer = 'https://gitlab.com'\naudience = 'api'\nrequire.ref = 'main'\njwks = '" + sampleKey + "'",
 	},
 	"a pasted key cannot be used": {says: "key 2 of the issuer", refused: true, live: sampleIssuer + "jwks = '[" + sampleKey + ", {}]'"},
 	"allowed networks contain a proxy": {
 		says: "overlaps 10.0.0.0/8 in trusted_proxies", file: "trusted_proxies = ['10.0.0.0/8']", live: sampleRoute + "allowed_networks = ['10.1.0.0/16']",
 	},
 	"requests reach the node unprotected":   {says: "match no route", file: "routes_default = 'allow'"},
-	"an audience or a claim proves nothing": {says: "which users can edit", live: sampleIssuer + "claims.plan = 'user_metadata.plan'"},
+	"an audience or a claim proves nothing": {says: "which users can edit", refused: true, live: sampleIssuer + "claims.plan = 'user_metadata.plan'"},
 	"users cannot verify their addresses":   {says: "whoever registers is locked", file: "auth = { require_verified_email = true, registration = 'open' }"},
 	"new accounts are locked until they are verified": {
 		says: "[mail] is set, so whoever registers",
@@ -134,7 +134,7 @@ var checkSamples = map[string]checkSample{
 	"a plan has no limit and refuses all its requests": {says: "plans.gold.limit: is missing", file: "plans.gold.window = '1m'"},
 	"a value never matches":                            {says: "is not a registered HTTP method", live: strings.Replace(sampleRoute, "'*'", "'FETCH'", 1)},
 	"a limit has no effect":                            {says: "the basic limit still applies", live: sampleRoute + "basic_limit = false"},
-	"callers may share a counter":                      {says: "must forward that header", live: sampleRoute + samplePolicy + "by = ['header:X-Tenant']"},
+	"callers may share a counter":                      {says: "share one counter", live: sampleRoute + samplePolicy + "by = ['header:X-Tenant']"},
 	"an empty list of credentials reads the default places": {
 		says: "has credentials = [], but reads", live: sampleRoute + "credentials = []",
 	},
@@ -153,7 +153,7 @@ var checkSamples = map[string]checkSample{
 	"a paid upstream is also served for free": {
 		says: "for free, through the route app", before: []string{sampleRoute},
 		live: sampleRoute + "[[routes]]\nname = 'chat'\npath = '/app/chat'\nparent = 'app'\n" +
-			"[[limits.policies]]\nname = 'p'\nalgorithm = 'balance'\nby = ['owner']\nroutes = ['chat']\ncost_header = 'X-Cost'",
+			"[[limits.policies]]\nname = 'p'\nalgorithm = 'balance'\nby = ['owner']\nroutes = ['chat']\ncost_header = 'X-Cost'\ncost_default = 9",
 	},
 	"a price is not what it seems": {
 		says: "the gateway reads no tag", live: sampleRoute + samplePolicy + "by = ['key']\nroutes = ['app']\nprices = [{ tags = ['a'], cost = 2 }, { cost = 3 }]",
@@ -164,7 +164,8 @@ var checkSamples = map[string]checkSample{
 	},
 	"a notice never comes": {says: "writes no event", live: sampleQuota + "shadow = true\nnotify_at = [100]"},
 	"OpenAI's clients cannot read a refusal": {
-		says: "errors is not set", live: strings.Replace(sampleRoute, "/app", "/v1", 1) + sampleQuota + "routes = ['app']\ncost_fields = ['usage.total_tokens']",
+		says: "errors is not set", live: strings.NewReplacer("/app", "/v1", "'*'", "'POST'").Replace(sampleRoute) + sampleQuota +
+			"routes = ['app']\ncost_fields = ['usage.total_tokens']\ncost_default = 9\ncost_per_event = 1",
 	},
 	"a timeout cuts slow responses": {says: "but the shipped files allow for", live: sampleRoute + "timeout = '1h'"},
 	"a secret is open to others":    {says: "every user of this machine can read", file: "admin.token_file = 'public'"},

@@ -47,7 +47,7 @@ var changing = map[string]struct {
 }{
 	"balance clear":              {[]string{"bal_1"}, ""},
 	"balance create":             {[]string{"org_1 credits"}, "--owner --key-id --check-key --refill --window --time-zone"},
-	"balance grant":              {[]string{"bal_1 5 --reference r", "bal_1 --refund grt_1"}, ""},
+	"balance grant":              {[]string{"bal_1 5 --reference r", "bal_1 --refund grt_1"}, "--reference"},
 	"balance revoke":             {[]string{"bal_1 grt_1"}, ""},
 	"block add":                  {[]string{"192.0.2.1"}, "--file"},
 	"block remove":               {[]string{"192.0.2.1"}, "--file"},

@@ -26,7 +26,7 @@ func TestLimitsExplain_SaysThatAdvancesHoldARate(t *testing.T) {
 		case <-t.Context().Done():
 		}
 	})
-	n.apply("", "[[limits.policies]]\nname = 'tokens'\nby = ['key']\nroutes = ['app']\nlimit = 8000\nwindow = '30m'\ncost_fields = ['n']\nhold = 5000\n")
+	n.apply("", "[[limits.policies]]\nname = 'tokens'\nby = ['key']\nroutes = ['app']\nlimit = 8000\nwindow = '30m'\ncost_fields = ['n']\nhold = 5000\ncost_default = 5000\nmethods = ['POST']\n")
 	key, _ := n.run("key create web")
 	req, _ := http.NewRequestWithContext(t.Context(), "POST", nodetest.PublicURL(n.member)+"/app", nil)
 	req.Header.Set("X-API-Key", key)

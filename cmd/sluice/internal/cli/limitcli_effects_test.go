@@ -56,19 +56,19 @@ func TestPreview_OfAnOrdinaryAdditionIsShort(t *testing.T) {
 
 func TestPreview_CountsTheFindingsThatAlreadyHold(t *testing.T) {
 	t.Parallel()
-	n := newFileNode(t, "auth.registration = 'open'").start()
-	const first, second = "routes[0] (/app)", "(/admin)"
+	n := newFileNode(t, "").start()
+	const first, second = "routes[0] (app)", "(admin)"
+	const sampleRoute = sampleRoute + "credentials = []\n"
 	admin := strings.ReplaceAll(sampleRoute, "app", "admin")
-	wantText(t, "the first apply", n.apply(sampleRoute), "! auth.registration", first)
+	wantText(t, "the first apply", n.apply(sampleRoute), "! "+first)
 
-	// The new route comes first, so the text of the old finding changes.
-	output := n.must("settings", "diff", n.write("settings.toml", admin+sampleRoute))
+	output := n.must("settings", "diff", n.write("settings.toml", sampleRoute+admin))
 	wantText(t, "the second route", output, "1 earlier warning still holds: see `sluice config check`", second)
-	if strings.Contains(output, "(/app)") {
+	if strings.Contains(output, "(app)") {
 		t.Errorf("the preview repeats the first finding:\n%s", output)
 	}
-	plan := n.plan(admin + sampleRoute)
-	if len(plan.Standing) != 1 || !strings.Contains(plan.Standing[0], "(/app)") || !slices.Contains(plan.Notes, plan.Standing[0]) {
+	plan := n.plan(sampleRoute + admin)
+	if len(plan.Standing) != 1 || !strings.Contains(plan.Standing[0], "(app)") || !slices.Contains(plan.Notes, plan.Standing[0]) {
 		t.Errorf("got the notes %q and standing %q, want the first finding in both", plan.Notes, plan.Standing)
 	}
 	if opens := plan.Effects[0]; opens.Kind != effects.Opens || !slices.Contains(plan.Notes, opens.Text) {
@@ -77,10 +77,10 @@ func TestPreview_CountsTheFindingsThatAlreadyHold(t *testing.T) {
 	output, _ = n.check()
 	wantText(t, "config check", output, first)
 
-	// These findings have no subject.
+	// One check can have several findings at one setting.
 	method := func(name string) string { return strings.Replace(sampleRoute, "'*'", name, 1) }
-	n.apply(method("'DELTE'"))
-	wantText(t, "a second finding of a check", n.must("settings", "diff", n.write("settings.toml", method("'DELTE', 'PSOT'"))), `"PSOT" is not a registered`)
+	n.apply(method("'FETCH'"), "--prune")
+	wantText(t, "a second finding of a check", n.must("settings", "diff", n.write("settings.toml", method("'FETCH', 'STORE'"))), `"STORE" is not a registered`)
 }
 
 func TestPreview_RepeatsNoWarning(t *testing.T) {
@@ -165,9 +165,9 @@ func TestSettingsEffects_FailsUnlessTheTableIsComplete(t *testing.T) {
 
 func TestConfigCheck_ShowsEffects(t *testing.T) {
 	t.Parallel()
-	n := newFileNode(t, "auth.registration = 'open'\n"+sampleRoute)
+	n := newFileNode(t, "auth.registration = 'open'\n"+sampleRoute+"[[routes]]\npath = '/free'\nrules = [{ methods = ['*'], plans = ['none'] }]\n")
 	output, _ := n.check()
-	wantText(t, "without a node", output, "app  /app\n  who     any credential\n          ordinary accounts: ANYBODY WHO REGISTERS gets in")
+	wantText(t, "without a node", output, "app  /app\n  who     any credential\n  app", "ordinary accounts: ANYBODY WHO REGISTERS gets in")
 	if output, _ := n.start().check(); strings.Contains(output, "  who  ") {
 		t.Errorf("the running file has effects:\n%s", output)
 	}
@@ -182,7 +182,7 @@ func TestSettingsFile_LogsAllEffects(t *testing.T) {
 	n.write("delivered.toml", sampleRoute+samplePolicy+"by = ['key']")
 	n.start()
 	nodetest.WaitFor(t, "a row that neither opens nor refuses", func() error {
-		if log := n.cluster.Log(); !strings.Contains(log, "for signed-in users: NOT counted") {
+		if log := n.cluster.Log(); !strings.Contains(log, "for your signed-in staff: NOT counted") {
 			return errors.New("the log is " + log)
 		}
 		return nil

@@ -13,7 +13,7 @@ import (
 func TestWhy_NamesAShadowPolicyThatWouldRefuse(t *testing.T) {
 	t.Parallel()
 	m := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Generous)).Members[0]
-	token := nodetest.SignUp(t, m, "ada").Token
+	token := nodetest.SignUpSeller(t, m, "ada").Token
 	text := "[[limits.policies]]\nname = 'trial'\nby = ['user']\nlimit = 0\nwindow = '1m'\nshadow = true\n"
 	nodetest.Exchange(t, "PUT", nodetest.AdminURL(m)+"/settings", "", node.SettingsPut{Text: &text, ExpectedVersion: new(uint64)}, nil, 200)
 	id := nodetest.Exchange(t, "GET", nodetest.PublicURL(m)+"/api/v1/auth/verify", token, nil, nil, 200).Get("X-Request-Id")

@@ -66,9 +66,9 @@ func TestWhy_NamesADebtAndTheCommandThatEndsIt(t *testing.T) {
 	} {
 		file, owner := filepath.Join(t.TempDir(), "settings.toml"), fmt.Sprint("cus_", i)
 		nodetest.WriteFiles(t, map[string][]byte{file: fmt.Appendf(nil, `
-limits.policies = [{ name = "tokens", routes = ["chat"], limit = 200000, cost_header = "X-Cost", %s }]
+limits.policies = [{ name = "tokens", routes = ["chat"], limit = 200000, cost_header = "X-Cost", cost_default = 1, %s }]
 routes = [{ name = "chat", path = "/chat", upstream = %q, rules = [{ methods = ["GET"] }] }]`, rule, upstream.URL)})
-		run("settings apply --yes " + file)
+		run("settings apply --yes --prune " + file)
 		key := run("key create k --owner " + owner)
 		nodetest.Exchange(t, "GET", nodetest.PublicURL(m)+"/chat", key, nil, nil, 200)
 		run("owner set " + owner + " --override tokens=2000")

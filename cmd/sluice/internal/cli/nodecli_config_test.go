@@ -49,8 +49,8 @@ func TestConfigCheck_ComparesWithTheLiveSettings(t *testing.T) {
 			t.Errorf("code %d, want %d, and %q in\n%s%s", code, want, text, stdout, stderr)
 		}
 	}
-	const gold, typo = "plans.gold.limit = 5\n", `"DELTE" is not a registered HTTP method`
-	nodetest.WriteFiles(t, map[string][]byte{settings: []byte(`routes = [{ path = "/a", rules = [{ methods = ["DELTE"], plans = ["gold"] }] }]`)})
+	const gold, typo = "plans.gold.limit = 5\n", `"FETCH" is not a registered HTTP method`
+	nodetest.WriteFiles(t, map[string][]byte{settings: []byte(`routes = [{ path = "/a", rules = [{ methods = ["FETCH"], plans = ["gold"] }] }]`)})
 	if stdout, stderr, code := clitest.Run(t, nil, "settings", "apply", settings, "--yes", "--admin", address); code != cli.ExitDone || !strings.Contains(stdout, typo) {
 		t.Fatalf("settings apply: code %d, and no warning in %s%s", code, stdout, stderr)
 	}

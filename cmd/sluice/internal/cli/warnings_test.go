@@ -320,16 +320,14 @@ func TestWarnings_ConfigCheckJudgesTheSettingsInForce(t *testing.T) {
 	t.Parallel()
 	n := startWarnedNode(t)
 	const layout = "data_dir = %q\ninitial_members = [%q]\npeer.listen = %[2]q\nadmin.listen = %q\nsecrets = { cluster = %q, key = %q }\n" +
-		"auth.registration = %q\nplans.pro.limit = 5\nroutes = [{ path = '/own', rules = [{ methods = ['*']%s }] }]"
-	m, rules := n.member, []string{"", ", plans = ['pro']"}
-	for _, live := range rules {
-		n.apply(live, "")
-		for _, own := range rules {
-			for _, registration := range []string{"open", "closed"} {
-				text := fmt.Sprintf(layout, m.Dir, m.Config.Peer.Listen, m.Node.AdminAddr(), secret.New(), secret.New(), registration, own)
-				notes, _ := n.run("config check --config " + n.file(text))
-				n.says(fmt.Sprintf("%s, live %q, own %q", registration, live, own), notes, "anybody who registers may", registration == "open" && live == "")
-			}
+		"plans.pro.limit = 5\nroutes = [{ path = '/own', rules = [{ methods = ['*'] }]%s }]"
+	m, places := n.member, []string{"", ", credentials = ['query:key']"}
+	for _, live := range places {
+		n.run("settings apply --yes --prune " + n.file("routes = [{ path = '/app', rules = [{ methods = ['*'] }]"+live+" }]"))
+		for _, own := range places {
+			text := fmt.Sprintf(layout, m.Dir, m.Config.Peer.Listen, m.Node.AdminAddr(), secret.New(), secret.New(), own)
+			notes, _ := n.run("config check --config " + n.file(text))
+			n.says(fmt.Sprintf("live %q, own %q", live, own), notes, "proxies log queries", live != "")
 		}
 	}
 }

@@ -136,7 +136,7 @@ func TestWriteTable(t *testing.T) {
 	const want = `
 sso  GET /api/analytics
   who     a credential with the plan pro, with the scope projects:read
-          ordinary accounts: some get in
+          ordinary accounts: those with a plan get in
   limit   monthly-pro: 100,000 requests a month for each organization
   app     http://app
 `

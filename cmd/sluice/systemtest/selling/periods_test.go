@@ -227,7 +227,7 @@ func startBilledCluster(t *testing.T, program, onFailure string) *billedCluster 
 		fmt.Sprintf(`SLUICE_ROUTES=[{ name = "orders", path = "/orders", upstreams = [%q], rules = [{ methods = ["*"] }] }, `+
 			`{ name = "reports", path = "/reports", upstreams = [%[1]q], rules = [{ methods = ["*"] }] }]`, app.URL),
 		`SLUICE_LIMITS__POLICIES=[{ name = "monthly", by = ["owner"], routes = ["orders", "reports"], window = "month", limit = 10000, `+
-			`prices = [{ routes = ["reports"], cost_fields = ["cost"] }] }]`,
+			`prices = [{ routes = ["reports"], cost_fields = ["cost"], cost_default = 1 }] }]`,
 	), T: t}
 	b.InitNodes(t, 3, "")
 	key := harness.Response{Body: []byte(b.Operate(t, 1, "key", "create", "backend", "--output", "json",
