@@ -368,6 +368,9 @@ type Grant struct {
 	// ID Begins with `grt_`.
 	ID string `json:"id"`
 
+	// Owed Only for a refund: the units that no grant has covered, and that the customer therefore owes.
+	Owed int64 `json:"owed,omitzero"`
+
 	// Reference The name that the grant was given.
 	Reference string `json:"reference"`
 
@@ -392,14 +395,20 @@ type GrantPart struct {
 
 // GrantRequest defines model for GrantRequest.
 type GrantRequest struct {
-	// Amount The units to add; not 0. A negative amount withdraws units, and any amount that the balance does not cover becomes `owed`.
-	Amount int64 `json:"amount"`
+	// Amount The units to add; not 0. A negative amount withdraws units, and any amount that the balance does not cover becomes `owed`. Required, except with `refunds`, where the default is all that is left to refund.
+	Amount int64 `json:"amount,omitzero"`
+
+	// DryRun With `refunds`, only shows what would happen.
+	DryRun bool `json:"dry_run,omitzero"`
 
 	// ExpiresAt When the remaining units expire. The default is never.
 	ExpiresAt time.Time `json:"expires_at,omitzero"`
 
-	// Reference Your name for the grant, such as the id of the payment. A balance accepts each reference once. The customer can read it.
-	Reference string `json:"reference"`
+	// Reference Your name for the grant, such as the id of the payment. A balance accepts each reference once. It must not begin or end with a space. The customer can read it. Required with `amount`.
+	Reference string `json:"reference,omitzero"`
+
+	// Refunds The id of the grant to undo. The units come from that grant first. What has expired or was revoked unused is not taken again. This needs level 16.
+	Refunds string `json:"refunds,omitzero"`
 }
 
 // Hold defines model for Hold.

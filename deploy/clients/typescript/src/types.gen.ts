@@ -348,6 +348,11 @@ export interface components {
             expires_at: string | null;
             /** @description The grants that a negative grant took its units from. null if there were none, or if the cluster's level was below 12. */
             taken_from: components["schemas"]["GrantPart"][] | null;
+            /**
+             * Format: int64
+             * @description Only for a refund: the units that no grant has covered, and that the customer therefore owes.
+             */
+            owed?: number;
         };
         GrantPart: {
             /** @description The grant that has lost units. */
@@ -363,16 +368,20 @@ export interface components {
         GrantRequest: {
             /**
              * Format: int64
-             * @description The units to add; not 0. A negative amount withdraws units, and any amount that the balance does not cover becomes `owed`.
+             * @description The units to add; not 0. A negative amount withdraws units, and any amount that the balance does not cover becomes `owed`. Required, except with `refunds`, where the default is all that is left to refund.
              */
-            amount: number;
-            /** @description Your name for the grant, such as the id of the payment. A balance accepts each reference once. The customer can read it. */
-            reference: string;
+            amount?: number;
+            /** @description Your name for the grant, such as the id of the payment. A balance accepts each reference once. It must not begin or end with a space. The customer can read it. Required with `amount`. */
+            reference?: string;
             /**
              * Format: date-time
              * @description When the remaining units expire. The default is never.
              */
             expires_at?: string | null;
+            /** @description The id of the grant to undo. The units come from that grant first. What has expired or was revoked unused is not taken again. This needs level 16. */
+            refunds?: string;
+            /** @description With `refunds`, only shows what would happen. */
+            dry_run?: boolean;
         };
         Hold: {
             /** @description Begins with `hld_`. */
