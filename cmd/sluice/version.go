@@ -8,7 +8,7 @@ import (
 )
 
 // released is the version that this source is of or leads to.
-const released = "0.15.0"
+const released = "0.16.0"
 
 // build describes this program. Its version is the release, with the commit if the build knows it.
 func build() shell.Build {

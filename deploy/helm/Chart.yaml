@@ -3,5 +3,5 @@ name: sluice
 description: API authentication and rate limits without a central store
 type: application
 # deploy/release sets both.
-version: 0.15.0
-appVersion: 0.15.0
+version: 0.16.0
+appVersion: 0.16.0
