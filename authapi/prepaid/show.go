@@ -58,7 +58,7 @@ type Grant struct {
 	// TakenFrom is set only for a negative grant.
 	TakenFrom *[]GrantPart `json:"taken_from"`
 	// Owed is set only for a refund. It is what no grant has covered.
-	Owed *int64 `json:"owed,omitempty"`
+	Owed *int64 `json:"owed"`
 }
 
 // GrantPart is what a negative grant has taken from another grant.
