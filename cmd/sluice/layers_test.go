@@ -60,7 +60,7 @@ var layers = []area{
 		testsUse: "limiter/longtest node/config raftfsm/batch raftfsm/record raftfsm/recordtest raftfsm/rules",
 		rows: []string{
 			"apitest",
-			"apitest/contract apitest/authtest apitest/authtest/idp apitest/authtest/issuertest grpcapi why",
+			"apitest/contract apitest/authtest apitest/authtest/idp apitest/authtest/issuertest grpcapi",
 			".",
 			"explain openapi/print",
 			"account/oauth operator",

@@ -286,7 +286,7 @@ func TestRoutes_ConsoleNotes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if notes := strings.Join(cfg.Notes(), "\n"); strings.Contains(notes, "console.host") != want {
+		if notes := fmt.Sprint(config.Check(config.Inputs{Live: &config.LiveSettings{Config: cfg}})); strings.Contains(notes, "console.host") != want {
 			t.Errorf("%s: got the notes %q, want one on the console: %v", text, notes, want)
 		}
 	}

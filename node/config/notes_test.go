@@ -2,13 +2,10 @@ package config
 
 import "sluice/node/internal/finding"
 
-// This file has the messages of single checks, which releases have exported. Sluice itself calls [Check].
+// This file gives the tests the messages of single checks.
 
 // Notes returns warnings about a valid configuration, one sentence each.
 func (c Config) Notes() []string { return finding.Texts(Check(Inputs{Live: &LiveSettings{Config: c}})) }
-
-// EmptyVariableNotes names each empty variable, and says whether it took effect.
-func (c *Config) EmptyVariableNotes() []string { return finding.Texts(c.emptyVariableFindings()) }
 
 // LiteralNotes returns a warning for each value that can never match.
 func (c *Config) LiteralNotes() (notes []string) { return finding.Texts(c.literalFindings()) }
