@@ -164,8 +164,10 @@ func (s *billingFixture) check(outcome string, want bill) error {
 	if held != 0 && want.slots == 0 {
 		return fmt.Errorf("%d units are still held", held)
 	}
+	units := want.quota
 	if want.slots != 0 {
 		want.pricedRate = want.pricedQuota // a rate counts the advance of a request that has not ended, but no report shows it
+		want.quota = want.balance          // until the status is known, a price that may be refunded is only an advance
 	}
 	want.slots = 0 // they are not usage
 	got := bill{
@@ -178,11 +180,11 @@ func (s *billingFixture) check(outcome string, want bill) error {
 	rows := s.report("").Data
 	for _, r := range rows {
 		counts := map[string]uint64{"admitted": r.Admitted, "refused": r.Refused, "failed": r.Failed}
-		if counts[outcome] == 1 && r.Admitted+r.Refused+r.Failed == 1 && int64(r.Units) == want.quota {
+		if counts[outcome] == 1 && r.Admitted+r.Refused+r.Failed == 1 && int64(r.Units) == units {
 			return nil
 		}
 	}
-	return fmt.Errorf("usage has %+v, want one %s request with %d units", rows, outcome, want.quota)
+	return fmt.Errorf("usage has %+v, want one %s request with %d units", rows, outcome, units)
 }
 
 // checkRecords compares the records of the customer's only request with want. The settlement of a hold has a second record.
