@@ -368,8 +368,8 @@ type Grant struct {
 	// ID Begins with `grt_`.
 	ID string `json:"id"`
 
-	// Owed Only for a refund: the units that no grant has covered, and that the customer therefore owes.
-	Owed int64 `json:"owed,omitzero"`
+	// Owed The units of a refund that no grant has covered, and that the customer therefore owes. null for any other grant.
+	Owed int64 `json:"owed"`
 
 	// Reference The name that the grant was given.
 	Reference string `json:"reference"`

@@ -350,9 +350,9 @@ export interface components {
             taken_from: components["schemas"]["GrantPart"][] | null;
             /**
              * Format: int64
-             * @description Only for a refund: the units that no grant has covered, and that the customer therefore owes.
+             * @description The units of a refund that no grant has covered, and that the customer therefore owes. null for any other grant.
              */
-            owed?: number;
+            owed: number | null;
         };
         GrantPart: {
             /** @description The grant that has lost units. */
