@@ -212,7 +212,7 @@ func (b *billing) readUnseen(a *response) {
 	b.src = src
 	b.mu.Unlock()
 	if streamed {
-		defer src.Close() //nolint:errcheck // it only frees the connection
+		defer src.Close()
 		_, err := io.Copy(io.Discard, b)
 		if err != nil {
 			return

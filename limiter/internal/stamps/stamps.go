@@ -80,8 +80,8 @@ func (l *Log) Next(c *Cursor) Stamp {
 	return Stamp{c.millis, int64(units)}
 }
 
-// Seek returns the first stamp from the time ms on, and the place after it.
-func (l *Log) Seek(ms int64) (s Stamp, after Cursor) {
+// From returns the first stamp from the time ms on, and the place after it.
+func (l *Log) From(ms int64) (s Stamp, after Cursor) {
 	s = l.Next(&after)
 	for s.Millis < ms && s.Units > 0 {
 		s = l.Next(&after)
@@ -91,7 +91,7 @@ func (l *Log) Seek(ms int64) (s Stamp, after Cursor) {
 
 // Sum returns the units of the stamps from the time first to the time last, inclusive.
 func (l *Log) Sum(first, last int64) (units int64) {
-	for s, c := l.Seek(first); s.Millis <= last && s.Units > 0; s = l.Next(&c) {
+	for s, c := l.From(first); s.Millis <= last && s.Units > 0; s = l.Next(&c) {
 		units += s.Units
 	}
 	return units

@@ -14,7 +14,7 @@ var minute = rule.NewGrid(60_000, rule.SlidingWindow)
 const start = 1_700_000_040_000
 
 func all(l *Log) (list []Stamp) {
-	for s, c := l.Seek(0); s.Units > 0; s = l.Next(&c) {
+	for s, c := l.From(0); s.Units > 0; s = l.Next(&c) {
 		list = append(list, s)
 	}
 	return list

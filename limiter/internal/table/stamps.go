@@ -46,12 +46,12 @@ func (tb *Table) MakeStrict() {
 // one and its units.
 func (b *Bucket) AppendStamps(p []byte) []byte {
 	count := uint64(0)
-	for s, c := b.Stamps.Seek(0); s.Units > 0; s = b.Stamps.Next(&c) {
+	for s, c := b.Stamps.From(0); s.Units > 0; s = b.Stamps.Next(&c) {
 		count++
 	}
 	p = binary.AppendUvarint(p, count)
 	previous := int64(0)
-	for s, c := b.Stamps.Seek(0); s.Units > 0; s = b.Stamps.Next(&c) {
+	for s, c := b.Stamps.From(0); s.Units > 0; s = b.Stamps.Next(&c) {
 		p = binary.AppendUvarint(binary.AppendUvarint(p, uint64(s.Millis-previous)), uint64(s.Units))
 		previous = s.Millis
 	}

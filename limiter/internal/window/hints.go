@@ -23,7 +23,7 @@ func (ws *Windows) addHints(c *wire.Counters, b *table.Bucket) {
 		return
 	}
 	liveFrom := ws.moment(b, c.N) - g.Length() + 1
-	oldest, _ := b.Stamps.Seek(liveFrom)
+	oldest, _ := b.Stamps.From(liveFrom)
 	if oldest.Millis >= g.End(c.N) {
 		return
 	}
@@ -145,7 +145,7 @@ func (ws *Windows) whenExpired(v *roster.View, b *table.Bucket, n, amount int64)
 		return g.End(n)
 	}
 	at := ws.moment(b, n)
-	own, cursor := b.Stamps.Seek(at - g.Length() + 1)
+	own, cursor := b.Stamps.From(at - g.Length() + 1)
 	peers, peersNext := ws.peersExpired(v, b, n, at)
 	for amount += peers; amount > peers && at < g.End(n); {
 		at = min(own.Millis+g.Length(), peersNext)
