@@ -33,7 +33,7 @@ func readOptions(args *fasthttp.Args) (q checkOptions) {
 				q.mistake = "write anonymous=deny in the check's query, or leave that parameter out"
 			}
 		case "cost":
-			cost, _ := fasthttp.ParseUint(value) // -1 if it is no number
+			cost, _ := fasthttp.ParseUint(value) // -1 if it is not a number
 			q.cost = max(q.cost, int64(cost))
 		default:
 			for _, name := range [...]string{"scope", "anonymous"} {

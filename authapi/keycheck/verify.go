@@ -162,7 +162,8 @@ func (q *check) findRule() (field, detail string) {
 	if r == nil {
 		return "route", "must be the name of a configured route"
 	}
-	if q.Need = q.Settings.Requirement(r, q.method); q.Need.Rule != nil {
+	q.Need = q.Settings.Requirement(r, q.method)
+	if q.Need.Rule != nil {
 		q.Cost = q.Need.Rule.Cost
 	} else if q.method == nil {
 		return "method", "is required, because the rules of the route differ by method"

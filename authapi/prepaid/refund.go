@@ -59,7 +59,7 @@ func (s *Service) refund(ctx context.Context, by Caller, name quota.BalanceName,
 	return showWithdrawal(done), created, nil
 }
 
-var errNoPayment = web.Invalid("refunds", "must be the id of a grant that has added units to this balance, and is no refill")
+var errNoPayment = web.Invalid("refunds", "must be the id of a grant that has added units to this balance; a refill cannot be refunded")
 
 // checkRepeat returns an error unless the entry first, which has the reference, is the refund that is asked for.
 func checkRepeat(first *quota.Entry, payment balance.GrantID, asked *quota.NewGrant) error {

@@ -130,7 +130,8 @@ func (m *Matcher) Match(q *Request) (n Requirement) {
 	case http.MethodGet, http.MethodHead, http.MethodOptions:
 		n.Safe, n.Preflight = len(methods) == 0, q.preflight(methods)
 	}
-	if n.Rule = OpenRule; p.route != nil {
+	n.Rule = OpenRule
+	if p.route != nil {
 		n.Rule = q.ruleOf(p.route, methods)
 		n.Waived = n.Rule == PreflightRule
 	}
