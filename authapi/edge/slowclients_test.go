@@ -46,7 +46,7 @@ func TestSlowClients_DelayNobody_Long(t *testing.T) {
 	// A busy machine takes longer to see each of them once.
 	for begun := time.Now(); time.Since(begun) < 3*readTimeout || ended() < slowConns && time.Since(begun) < 20*readTimeout; {
 		at := time.Now()
-		resp, err := good.Get("http://" + e.Addr + "/api/v1/auth/verify")
+		resp, err := good.Get("http://" + e.Addr + "/api/v1/health")
 		if err != nil {
 			t.Fatal(err)
 		}

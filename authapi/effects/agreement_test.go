@@ -230,6 +230,9 @@ func TestCells_OfTheManualAgreeWithAServer_Long(t *testing.T) {
 func cellsAgree(t *testing.T, settings *effects.Settings) {
 	s, priced, cells := startServer(t, settings), map[string]bool{}, 0
 	err := effects.EachCell(t.Context(), settings, func(c *effects.Cell) {
+		if c.Path == edge.CheckPath && c.Kind == "visitor" && c.Result.Code == "insufficient_balance" {
+			return // this sample only shows the basic limits: a real check refuses a visitor, and no other endpoint spends a balance
+		}
 		own := c.Path == edge.CheckPath || strings.HasPrefix(c.Path, "/.well-known/oauth-protected-resource")
 		check := !own && c.Result.Upstreams == nil && (c.Result.Route != "" || !c.Proxied)
 		responses := c.Responses

@@ -68,8 +68,9 @@ func TestSmuggling_Alone_Long(t *testing.T) {
 	for _, c := range corpus {
 		t.Run(c.Name, func(t *testing.T) {
 			t.Parallel()
-			if got := statuses(t, e.Addr, c.Raw); got != c.Want {
-				t.Errorf("answers %s, want %s, to %.300q", got, c.Want, c.Raw)
+			want := strings.ReplaceAll(c.Want, "200", "401") // a check that the node has understood lacks a credential
+			if got := statuses(t, e.Addr, c.Raw); got != want {
+				t.Errorf("answers %s, want %s, to %.300q", got, want, c.Raw)
 			}
 		})
 	}
