@@ -100,6 +100,8 @@ func TestBackupExport_UndoesDeletionsAtACluster_Long(t *testing.T) {
 		nodetest.Exchange(t, "POST", api+"/auth/login", "", body, new(struct{}), want)
 	}
 	o.must("member add Shop ada --role owner")
+	o.must("org set-plan " + ada.Org + " gold")
+	o.must("org set-plan Shop gold")
 	create := func(arguments string) string { return strings.Fields(o.must("key create " + arguments))[0] }
 	backend, customer := create("backend --organization Shop --metadata a=1"), create("web --organization Shop --owner acme")
 	revoked, personal := create("old --organization Shop"), create("own --organization ada")

@@ -169,11 +169,13 @@ var changeCases = map[string][]changeCase{
 		{first: "org disable ORG", line: "org enable ORG", named: "ORG.DisabledAt=0"},
 		{line: "org set-plan ORG max", named: "ORG.Plan=max", says: []string{"still replace its limits: month=700 until LATER, day=70", ownLimits}},
 		{line: "org set-plan ORG --none", named: "ORG.Plan=", says: []string{"still replace its limits: month=700", ownLimits}},
-		{line: "org set-seller ORG --off", named: "ORG.Seller=false", says: []string{"the plans and overrides of these owners no longer apply: acme"}},
-		{first: "org set-seller ORG --off", line: "org set-seller ORG", named: "ORG.Seller=true", says: []string{"apply again: acme"}},
+		{line: "org set-seller ORG --off", named: "ORG.Seller=false", says: append(oneOwner(), "the plans and overrides of these owners no longer apply: acme")},
+		{first: "org set-seller ORG --off", line: "org set-seller ORG", named: "ORG.Seller=true", says: []string{
+			"apply again: acme", "can now pass every route", "BACKEND counts for no owner", `counts for the owner "acme"`,
+		}},
 		{
 			first: "user disable BOB --keep-seller-keys", line: "org set-seller ORG --off", named: "ORG.Seller=false",
-			says: []string{"no longer apply: acme", "users who have left stop working: BACKEND, PARENT, CHILD"},
+			says: append(oneOwner(), "no longer apply: acme", "users who have left stop working: BACKEND, PARENT, CHILD"),
 		},
 		{line: "org set-overrides ORG month=300", named: "ORG.Limit:month=300", others: told{
 			"ORG.Until:month": "will not return: month=700", "ORG.Limit:day": "day=70", "ORG.Until:day": "day=70 until LATER",
@@ -364,4 +366,9 @@ func (c changeCase) check(s *shop) {
 	if t.Failed() {
 		t.Log(readable.Replace(stdout + "\n" + stderr))
 	}
+}
+
+// oneOwner returns the warnings for an organization that stops being a seller.
+func oneOwner() []string {
+	return []string{"counts as one owner", "get one counter for all keys", "no request spends the balance", `counts for the owner "ORG"`}
 }
