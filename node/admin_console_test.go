@@ -158,7 +158,8 @@ func TestConsole_AnyNodeAnswersForAll_Long(t *testing.T) {
 		}
 		return nil
 	})
-	nodetest.WaitFor(t, "the refusal is in the figures", func() error {
+	nodetest.WaitFor(t, "the refusal and a check are in the figures", func() error {
+		nodetest.Send(t, "GET", nodetest.PublicURL(asked)+"/api/v1/auth/verify", "", nil)
 		var r history.Report
 		nodetest.AdminCall(t, asked, "/v1/figures", nil, &r)
 		some := func(v history.Values) bool { return slices.ContainsFunc(v, func(x float64) bool { return x > 0 }) }

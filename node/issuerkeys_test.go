@@ -35,7 +35,7 @@ func startIssuerCluster(t *testing.T, nodes int, i *issuertest.Issuer, entries .
 
 func (c *issuerCluster) apply(text string) {
 	c.t.Helper()
-	nodetest.Exchange(c.t, "PUT", nodetest.AdminURL(c.Members[0])+"/settings", "", node.SettingsPut{Text: &text, ExpectedVersion: &c.version}, nil, 200)
+	nodetest.Exchange(c.t, "PUT", nodetest.AdminURL(c.Members[0])+"/settings", "", node.SettingsPut{Text: &text, ExpectedVersion: &c.version, Prune: true}, nil, 200)
 	c.version++
 }
 
