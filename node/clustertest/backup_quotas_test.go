@@ -59,7 +59,7 @@ func restoreQuotas(t *testing.T, nodes int) {
 			return nil
 		})
 	}
-	anna := nodetest.SignUp(t, source.Members[0], "anna")
+	anna := nodetest.SignUpSeller(t, source.Members[0], "anna")
 	var apiKey struct{ Key string }
 	nodetest.Exchange(t, "POST", nodetest.PublicURL(source.Members[0])+"/api/v1/api-keys", anna.Token, map[string]any{
 		"name": "k", "organization_id": anna.Org, "scopes": []string{"limits:check"}}, &apiKey, 201)

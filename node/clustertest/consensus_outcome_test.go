@@ -214,7 +214,7 @@ func TestOutcome_NoWriteIsDenied_Long(t *testing.T) {
 		"key":      {state.TypeCreateKey, "POST", "/keys", newKey, "/audit?event=api_key.created", "api_key.created"},
 		"block":    {state.TypeSetBlocks, "POST", "/blocks", `{"network": "203.0.113.0/24"}`, "/blocks", "203.0.113.0"},
 		"keyring":  {state.TypePutGossipKeyring, "POST", "/cluster/keyring/install", `{}`, "/audit", "gossip_key"},
-		"settings": {state.TypePutSettings, "PUT", "/settings", `{"text": "[plans.traced]\nlimit = 9\n", "expected_version": 0}`, "/settings", "traced"},
+		"settings": {state.TypePutSettings, "PUT", "/settings", `{"text": "[plans.traced]\nlimit = 9\n", "expected_version": 0, "prune": true}`, "/settings", "traced"},
 		"reset":    {state.TypeResetBucket, "POST", "/limits/reset", `{"subject": "203.0.113.7"}`, "/audit?event=limit.reset", "limit.reset"},
 		"import":   {state.TypeImportAccounts, "POST", "/import", `{"type": "user", "username": "traced", "email": "t@example.com"}`, "/users", "traced"},
 		"public":   {state.TypeCreateKey, "POST", "/api/v1/api-keys", newKey, "/audit?event=api_key.created", "api_key.created"},

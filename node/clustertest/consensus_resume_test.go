@@ -40,7 +40,7 @@ func startPods(t *testing.T) *pods {
 		p.Start(i)
 	}
 	p.WaitReady()
-	p.user = nodetest.SignUp(t, p.Members[0], "anna")
+	p.user = nodetest.SignUpSeller(t, p.Members[0], "anna")
 	return p
 }
 

@@ -128,7 +128,7 @@ func TestGauges_LeaveZero_Long(t *testing.T) {
 	nodetest.Exchange(t, "POST", url+"/api/v1/api-keys", anna.Token, map[string]any{"name": "k", "organization_id": anna.Org, "scopes": []string{"limits:check"}}, &key, http.StatusCreated)
 	nodetest.Exchange(t, "POST", url+"/api/v1/limits/check", key.Key, map[string]any{"key": "quota", "limit": 100_000, "window": "month"}, nil, http.StatusOK)
 	nodetest.Exchange(t, "POST", url+"/api/v1/limits/check", key.Key, map[string]any{"key": "debt", "limit": 10, "window": "1m", "cost": 50, "charge": "after"}, nil, http.StatusOK)
-	nodetest.Exchange(t, "PUT", nodetest.AdminURL(m)+"/settings", "", map[string]any{"text": "[plans.pro]\nlimit = 9\n", "expected_version": 0}, nil, http.StatusOK)
+	nodetest.Exchange(t, "PUT", nodetest.AdminURL(m)+"/settings", "", map[string]any{"text": "[plans.pro]\nlimit = 9\n", "expected_version": 0, "prune": true}, nil, http.StatusOK)
 	nodetest.Rekey(t, m, "install", struct{}{})
 	nodetest.TakeBackup(t, m, "") // collects the usage
 	repeat(ctx, "GET", "/app", "", "")

@@ -178,7 +178,7 @@ func TestPeriods_OnThreeNodes_Long(t *testing.T) {
 		})
 	}
 	const bolt, dent = "bolt 03-31T15 04-30T15 100+0 false", "dent 03-01T00 04-01T00 300+0 true"
-	s.wantPeriods("acme 03-01T00 04-15T00 800+0 false", bolt, "core 03-01T00 04-01T00 300+0 false", dent)
+	s.wantPeriods("acme 03-01T00 04-15T00 800+0 false", bolt, "core 03-01T00 04-01T00 200+0 false", dent) // the running request has only an advance
 	release()
 	slow.Wait()
 	s.buy("core", "/sold/ok", 1, 200)
