@@ -47,7 +47,7 @@ func TestManual_Issuers_Long(t *testing.T) {
 	const page = "docs/identify/issuers.md"
 	issuer := issuertest.Start(t, issuertest.Auth0)
 	tokenOf := func(user string) string {
-		return issuer.Token(issuertest.M{"sub": user, "aud": "https://api.example.com", "scope": "parcels:read"})
+		return issuer.Token(issuertest.M{"sub": user, "aud": "https://api.example.com", "scope": "parcels:read", "permissions": nil})
 	}
 	alice, bob := tokenOf("alice"), tokenOf("bob")
 	commands := commandsWithMocks(t, page, map[string]string{"https://login.example.com/": issuer.Name, "$JWT": alice})

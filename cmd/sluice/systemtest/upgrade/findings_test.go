@@ -13,7 +13,7 @@ import (
 // leakySettings need an upstream, and the cures of the route export and of the rule of app. 0.15.0 accepts them with or without those.
 const leakySettings = `
 limits.api_key.limit = 1000000
-scopes.self_service = ["events:read"]
+scopes = { resources = ["admin", "events"], self_service = ["events:read"] }
 auth.registration = "open"
 routes = [
   { name = "admin", path = "/admin", upstream = %[1]q, rules = [{ methods = ["*"], scopes = ["admin:write"] }] },
