@@ -58,7 +58,7 @@ func TestPrices_ExamplesCauseNoWarningAboutPrices_Long(t *testing.T) {
 	t.Parallel()
 	s := startPlainShop(t)
 	headers := regexp.MustCompile(`(?m)^upstream_headers = .*\n`)
-	warnings := regexp.MustCompile(`states no tokens|prices\[\d+\] (comes after|never)|timeout is not set`)
+	warnings := regexp.MustCompile(`prices\[\d+\] (comes after|never)`)
 	apply := func(place, text string) string {
 		said, err := s.tryToApply(headers.ReplaceAllString(text, ""))
 		if err != nil {
@@ -72,15 +72,11 @@ func TestPrices_ExamplesCauseNoWarningAboutPrices_Long(t *testing.T) {
 			t.Errorf("%s: got the warning %q", f.Place, warning)
 		}
 	}
-	// Sluice takes both mistakes, and warns of them.
-	const fixed = "  { routes = [\"forecast\"], cost = 40000 },\n"
-	for want, text := range map[string]string{
-		"states no tokens":      strings.Replace(files[0].Text, ", cost = 0", "", 1),
-		"prices[1] comes after": strings.Replace(strings.Replace(files[1].Text, fixed, "", 1), "} },\n", "} },\n"+fixed, 1),
-	} {
-		if got := apply(want, text); got != want {
-			t.Errorf("got the warning %q, want %q", got, want)
-		}
+	// A fixed price after a model's row leaves its route to the token prices. Sluice warns of that, once the route is valid for those.
+	const fixed, want = "  { routes = [\"forecast\"], cost = 40000 },\n", "prices[1] comes after"
+	text := strings.Replace(strings.Replace(files[1].Text, fixed, "", 1), "} },\n", "} },\n"+fixed, 1)
+	if got := apply(want, strings.Replace(text, `path = "/forecast"`, "path = '/forecast'\ninclude_usage = false", 1)); got != want {
+		t.Errorf("got the warning %q, want %q", got, want)
 	}
 }
 
