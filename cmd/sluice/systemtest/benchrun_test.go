@@ -59,8 +59,8 @@ func TestBenchRun_EveryScenario_Long(t *testing.T) {
 			t.Errorf("%s: Kind is %v, want %v", name, report.Kind, bench.KindLoad)
 		case p.Cluster.Seen != 2:
 			t.Errorf("%s: Cluster.Seen is %v, want 2", name, p.Cluster.Seen)
-		case p.Cluster.Nodes != 0:
-			t.Errorf("%s: Cluster.Nodes is %v, want 0", name, p.Cluster.Nodes)
+		case p.Cluster.Nodes != 2:
+			t.Errorf("%s: Cluster.Nodes is %v, want 2", name, p.Cluster.Nodes)
 		case p.Cluster.Fsync != "always":
 			t.Errorf("%s: Cluster.Fsync is %q, want %q", name, p.Cluster.Fsync, "always")
 		case len(p.Cluster.Versions) != 1:
