@@ -141,6 +141,8 @@ func (in *NewGrant) read() (*quota.NewGrant, error) {
 		}
 	case given(in.Amount):
 		g.Amount = m.number("amount", in.Amount, -balance.MaxTotal, -1)
+	case in.Reference != "" && !in.DryRun: // many encoders leave out an amount of 0, which must not refund everything
+		m.add("amount", "is required with reference; to refund all that is left, leave out both")
 	default:
 		g.Reference = cmp.Or(in.Reference, wholeRefund(in.Refunds))
 	}

@@ -3,6 +3,7 @@ package prepaid_test
 import (
 	"encoding/json"
 	"fmt"
+	"path"
 	"testing"
 	"time"
 
@@ -136,6 +137,23 @@ func TestHolds_ALateSettlementCounts(t *testing.T) {
 			s.call("POST", "/holds/"+text+"/settle", object{"cost": 7}, 409)
 		})
 	}
+}
+
+func TestHolds_ALateSettlementSparesANewBalance(t *testing.T) {
+	t.Parallel()
+	s := openShop(t, policy.ByOwner)
+	b, _ := s.funded("owner", "acme")
+	text := s.hold(b, 60)
+	id, _ := quota.ParseHoldID(path.Base(text))
+	s.Clock.Advance(6 * time.Minute)
+	if _, err := s.Cluster.Propose(t.Context(), [16]byte{}, state.SweepBalances{Sweep: quota.Encode(quota.Sweep{Holds: []quota.HoldID{id}})}); err != nil {
+		t.Fatal(err)
+	}
+	s.call("POST", b+"/grants", object{"amount": -100, "reference": "closing"}, 201)
+	s.call("DELETE", b, nil, 204)
+	b, _ = s.funded("owner", "acme")
+	s.call("POST", "/holds/"+path.Base(text)+"/settle", object{"cost": 120}, 200)
+	s.wantFigures(b, object{"spent": 0, "remaining": 100})
 }
 
 func TestBadFields_ChangeNothing(t *testing.T) {

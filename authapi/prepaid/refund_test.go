@@ -27,13 +27,14 @@ func TestRefund_TakesWhatIsLeftToRefund(t *testing.T) {
 
 	apitest.WantFields(t, s.call("POST", b+"/grants", object{"refunds": whole["refunds"], "dry_run": true}, 200), object{"amount": -75, "owed": 10})
 	s.call("POST", b+"/grants", object{"refunds": whole["refunds"], "amount": -76, "reference": "too much"}, 422)
+	s.call("POST", b+"/grants", object{"refunds": whole["refunds"], "reference": "a part of 0"}, 422)
 	s.wantFigures(b, object{"remaining": 65})
 	for _, status := range []int{201, 200} {
 		apitest.WantFields(t, s.call("POST", b+"/grants", whole, status), object{"amount": -75, "owed": 10})
 		s.wantFigures(b, object{"remaining": 0, "owed": 10, "withdrawn": 100})
 	}
-	s.call("POST", b+"/grants", object{"refunds": whole["refunds"], "reference": "again"}, 409)
-	s.call("POST", b+"/grants", object{"refunds": whole["refunds"], "reference": "first"}, 422)
+	s.call("POST", b+"/grants", object{"refunds": whole["refunds"], "amount": -1, "reference": "again"}, 409)
+	s.call("POST", b+"/grants", object{"refunds": whole["refunds"], "amount": -1, "reference": "first"}, 422)
 }
 
 func TestRefund_Refusals(t *testing.T) {
@@ -79,6 +80,7 @@ func TestRefund_APartComesFromItsOwnGrant(t *testing.T) {
 
 // payment is a grant in the model.
 type payment struct {
+	whole                  bool // a refund without an amount has taken the rest
 	id                     string
 	amount, left, refunded int
 	lapsed                 int // expired unused, and not yet refunded
@@ -135,12 +137,15 @@ func TestRefund_AgreesWithAModel(t *testing.T) {
 			refund := func(p *payment, body object, units int) {
 				body["refunds"] = p.id
 				switch {
+				case p.whole && body["amount"] == nil:
+					s.call("POST", b+"/grants", body, 200)
 				case p.refunded == p.amount:
 					s.call("POST", b+"/grants", body, 409)
 				case units > p.amount-p.refunded:
 					s.call("POST", b+"/grants", body, 422)
 				default:
 					m.refund(p, units)
+					p.whole = body["amount"] == nil
 					for _, status := range []int{201, 200} {
 						apitest.WantFields(t, s.call("POST", b+"/grants", body, status), object{"amount": -units})
 					}
@@ -177,13 +182,13 @@ func TestRefund_AgreesWithAModel(t *testing.T) {
 					refund(m.payments[random.IntN(len(m.payments))], object{"amount": -units, "reference": reference}, units)
 				default:
 					p := m.payments[random.IntN(len(m.payments))]
-					refund(p, object{"reference": reference}, p.amount-p.refunded)
+					refund(p, object{}, p.amount-p.refunded)
 				}
 				s.wantFigures(b, object{"remaining": m.remaining(), "owed": m.owed})
 			}
 			// With all money back, the customer has no credits, and owes exactly what was served or withdrawn beyond the payments.
-			for i, p := range m.payments {
-				refund(p, object{"reference": fmt.Sprint("last ", i)}, p.amount-p.refunded)
+			for _, p := range m.payments {
+				refund(p, object{}, p.amount-p.refunded)
 			}
 			s.wantFigures(b, object{"remaining": 0, "owed": spent + unnamed})
 		})

@@ -266,6 +266,9 @@ func (s *Rules) endHold(h *Hold, end Outcome, cost int64, dates []Item) {
 		}
 		if h.awaitsCost() { // the grants that have ended since the opening no longer wait for this cost
 			p.Era = r.Era()
+			if r.Balance != nil && r.Balance.CreatedAt >= h.EndedAt { // the hold's balance was deleted, and this one only has its name
+				partCost = 0
+			}
 		}
 		r.addHold(balance.Claim{Units: -p.Item.Need, Era: p.Era})
 		s.spend(r, partCost, p.Era)
