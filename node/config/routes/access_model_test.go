@@ -11,7 +11,7 @@ import (
 // This file is a small model of who may pass, with a generator of its settings. access_ways_test.go compares every way in with it.
 
 const (
-	partnerIssuer = "https://partner.example"
+	partnerIssuer = "https://partner.example/realms/staff"
 	gitHubIssuer  = "https://token.actions.githubusercontent.com"
 	siteHost      = "a.test"
 	secondHost    = "b.test"
@@ -40,6 +40,8 @@ func (r *passRoute) rule(method string) passRule {
 type passIssuer struct {
 	name, routes string // routes is "", "*" or a route's name
 	requires     bool   // the claim repository_owner_id
+	account      bool   // its audience is the one that Keycloak gives to every token
+	editable     bool   // it takes scopes from a claim that users can edit
 }
 
 // passSettings has a route for /api, and at most one of the others.
@@ -103,16 +105,19 @@ func (s *passSettings) meets(c *passCaller, rule passRule) bool {
 
 // doubtful reports whether the issuers' entries leave open that a credential is meant to pass a rule.
 func (s *passSettings) doubtful(c *passCaller, r *passRoute, rule passRule) bool {
+	e := s.issuer(c.issuer)
+	if e != nil && e.editable {
+		return true
+	}
 	if rule.anonymous {
 		return false
 	}
-	e := s.issuer(c.issuer)
 	if e == nil {
 		closed := func(e passIssuer) bool { return e.requires && r != nil && e.routes == r.name }
 		return rule == passRule{} && slices.ContainsFunc(s.issuers, closed)
 	}
 	bothPass := r != nil && !rule.admins && s.issuer(partnerIssuer).validAt(r) && s.issuer(gitHubIssuer).validAt(r)
-	return (e.name == gitHubIssuer && !e.requires) || (bothPass && e.routes == "")
+	return ((e.name == gitHubIssuer || e.account) && !e.requires) || (bothPass && e.routes == "")
 }
 
 // meetsEvaded reports whether a request to r has the guards of the routes whose paths it reaches.
@@ -175,7 +180,10 @@ func randomSettings(random *rand.Rand, upstreams [2]string) *passSettings {
 	s := &passSettings{selfService: random.IntN(2) == 0}
 	for _, name := range []string{partnerIssuer, gitHubIssuer} {
 		if random.IntN(2) == 0 {
-			s.issuers = append(s.issuers, passIssuer{name, pick(random, "", "", "*", "main"), random.IntN(2) == 0})
+			s.issuers = append(s.issuers, passIssuer{
+				name: name, routes: pick(random, "", "", "*", "main"), requires: random.IntN(2) == 0,
+				account: name == partnerIssuer && random.IntN(4) == 0, editable: random.IntN(6) == 0,
+			})
 		}
 	}
 	rule := func() passRule {
@@ -238,7 +246,14 @@ func (s *passSettings) text(jwks string) string {
 		text += "scopes.self_service = ['s:a']\n"
 	}
 	for _, e := range s.issuers {
-		text += fmt.Sprintf("[[auth.issuers]]\nissuer = %q\naudience = 'api'\nheaders = { X-Tenant = 'tenant' }\n", e.name) + jwks
+		audience := "api"
+		if e.account {
+			audience = "account"
+		}
+		text += fmt.Sprintf("[[auth.issuers]]\nissuer = %q\naudience = %q\nheaders = { X-Tenant = 'tenant' }\n", e.name, audience) + jwks
+		if e.editable {
+			text += "claims.scopes = ['scope', 'user_metadata.scope']\n"
+		}
 		if e.routes != "" {
 			text += fmt.Sprintf("routes = [%q]\n", e.routes)
 		}

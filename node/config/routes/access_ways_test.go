@@ -74,9 +74,9 @@ func (w *ways) startGRPC(t *testing.T) {
 	w.envoy = authv3.NewAuthorizationClient(conn)
 }
 
-// token returns another issuer's token for the audience api, unless claims has another.
+// token returns another issuer's token for the audiences api and account, unless claims has others.
 func (w *ways) token(issuer string, claims jwt.MapClaims) string {
-	all := jwt.MapClaims{"iss": issuer, "aud": "api", "sub": "ann", "exp": apitest.Epoch.Add(time.Hour).Unix()}
+	all := jwt.MapClaims{"iss": issuer, "aud": []string{"api", "account"}, "sub": "ann", "exp": apitest.Epoch.Add(time.Hour).Unix()}
 	maps.Copy(all, claims)
 	unsigned := jwt.NewWithClaims(jwt.SigningMethodEdDSA, all)
 	unsigned.Header["kid"] = "k"
