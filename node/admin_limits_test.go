@@ -15,7 +15,7 @@ import (
 
 func TestLimits_ExplainAndReset(t *testing.T) {
 	t.Parallel()
-	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Hourly))
+	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Hourly), nodetest.FromFullHour())
 	const address = "192.0.2.77"
 	spend := func() (passed int) {
 		for i := range 30 {
@@ -114,7 +114,7 @@ func TestLimits_ExplainAndReset(t *testing.T) {
 
 func TestLimits_WrongCalls(t *testing.T) {
 	t.Parallel()
-	c := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Hourly))
+	c := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Hourly), nodetest.FromFullHour())
 	secret := "sk_live_" + strings.Repeat("A", 38)
 	for _, test := range []struct {
 		path   string

@@ -21,7 +21,15 @@ func Hourly(_ int, cfg *node.Config) {
 	cfg.Admin.Listen = "127.0.0.1:0"
 	cfg.TrustedProxies = []string{"127.0.0.0/8"}
 	cfg.Limits.Anonymous = node.RuleConfig{Limit: 6, Window: cfg.Limits.Anonymous.Window, Algorithm: "fixed_window"}
-	cfg.Limits.Anonymous.Window *= 60 // an hour: its edge is far
+	cfg.Limits.Anonymous.Window *= 60
+}
+
+// FromFullHour starts the nodes' clocks at the next full hour, so that no hourly window ends during a test.
+func FromFullHour() Option {
+	ahead := time.Until(time.Now().Truncate(time.Hour).Add(time.Hour))
+	return WithClock(func(int) func() time.Time {
+		return func() time.Time { return time.Now().Add(ahead) }
+	})
 }
 
 // Monthly turns the admin listener on, and gives anonymous clients 10 requests in a window of 31 days.
