@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -300,10 +301,16 @@ func (c *Cluster) WaitReadyz(t *testing.T, node int, within time.Duration) {
 		defer response.Body.Close()
 		if response.StatusCode != http.StatusOK {
 			body, _ := io.ReadAll(response.Body)
-			return fmt.Errorf("%d %s", response.StatusCode, body)
+			return fmt.Errorf("%d %s", response.StatusCode, failedChecks(string(body)))
 		}
 		return nil
 	})
+}
+
+// failedChecks leaves out the checks that have passed. It returns one line, because CI's summary shows only the first.
+func failedChecks(readyz string) string {
+	passed := func(line string) bool { return strings.HasPrefix(line, "[+]") }
+	return strings.Join(slices.DeleteFunc(strings.Split(readyz, "\n"), passed), "; ")
 }
 
 // shared is one cluster for all tests that leave it as whole as it was.
