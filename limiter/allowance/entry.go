@@ -368,7 +368,7 @@ func (n *Node) view(e *entry, limit, nowMillis int64) quota.Tally {
 	for _, r := range e.refunds {
 		w.Book(r.units().Part, -r.units().Units)
 	}
-	w.Roll(e.parts().At(now), limit)
+	w.Roll(e.parts().At(now), e.record.PastLimit(n.book.Load(), limit))
 	w.Expire(now)
 	// These units were served without an allowance. They are added after Roll, so that no ended part pays for them.
 	w.Owed += e.carry + n.unbooked(e, w.Part, n.leaderless())

@@ -53,7 +53,7 @@ func (n *Node) passIsolated(t rule.Instant, e *entry, r *Request) (ok bool) {
 func (n *Node) isolatedShare(t rule.Instant, e *entry, last, limit int64) int64 {
 	book := n.book.Load()
 	known := e.record.Tally(e.id, book, n.Off)
-	known.Roll(last, limit)
+	known.Roll(last, e.record.PastLimit(book, limit))
 	known.Expire(t.Millis)
 	share := max(limit-known.Load(), 0) / int64(max(len(book.Holders), 1))
 	self := book.Holder(n.Node)

@@ -250,7 +250,7 @@ func (n *Node) PlanHold(t rule.Instant, c *rule.Charge, at int64) (part quota.Ho
 	// A hold in the log cannot use this node's allowance. So the record counts as it is, and not the node's view.
 	w := e.record.Tally(e.id, n.book.Load(), n.Off)
 	limit := e.record.LimitFor(e.id, c.Rule.Limit)
-	w.Roll(part.Item.Dates.Part, limit)
+	w.Roll(part.Item.Dates.Part, e.record.PastLimit(n.book.Load(), limit))
 	w.Expire(at)
 	// The record does not include a refill that is due. That refill may cover the cost.
 	if w.Load()+c.Cost > limit && !e.record.Balance.RefillDue(at) {

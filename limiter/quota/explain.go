@@ -121,7 +121,7 @@ func Sum(views []View, cost int64) Total {
 		w.Held += v.Held
 		a.Out = 0
 	}
-	w.Roll(present, limit)
+	w.Roll(present, r.PastLimit(book, limit))
 	w.Expire(now)
 	w.Owed += carry // after Roll, because the parts that have ended pay nothing of it
 

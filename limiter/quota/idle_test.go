@@ -180,22 +180,29 @@ func TestSettlement_ComesAfterAnOlderDebt(t *testing.T) {
 }
 
 // billing.md describes this difference.
-func TestIdlePeriods_PayAQuotasDebtAtThePresentLimit(t *testing.T) {
-	for busy, want := range map[bool]int64{true: 0, false: 1000} {
+func TestIdlePeriods_PayAQuotasDebtAtTheirOwnLimit(t *testing.T) {
+	for _, tt := range []struct{ january, february, march, used int64 }{
+		{3000, 3000, 1000, 0},
+		{1000, 1000, 9000, 3000},
+		{1000, 3000, 3000, 1000},
+		{3000, 500, 500, 0}, // February has begun under 3,000
+	} {
 		withDebtor(t, quota.NewestLevel, "2027-01-15 12:00", calendar.Month, func(d debtor) {
-			d.limit = 3000
+			d.limit = tt.january
 			d.request(0, 5000, d.quota)()
 			d.rest(true)
-			d.at("2027-02-15 12:00")
-			if busy {
-				d.request(0, 0, d.quota)()
-				d.rest(true)
+			for _, change := range []struct {
+				at    string
+				limit int64
+			}{{"2027-02-15 12:00", tt.february}, {"2027-03-15 12:00", tt.march}} {
+				d.at(change.at)
+				d.limit = change.limit
+				d.prune()
 			}
-			d.at("2027-03-15 12:00")
-			d.limit = 1000
-			window := d.record(d.quota).Tally(d.quota, d.book(), 0)
-			window.Roll(d.parts().At(d.now), d.limit)
-			d.check(window.Used() == want, "with a request in February: %t; March begins with %d used, want %d", busy, window.Used(), want)
+			r := d.record(d.quota)
+			window := r.Tally(d.quota, d.book(), 0)
+			window.Roll(d.parts().At(d.now), r.PastLimit(d.book(), d.limit))
+			d.check(window.Used() == tt.used, "%+v: March begins with %d used", tt, window.Used())
 		})
 	}
 }

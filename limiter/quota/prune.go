@@ -2,7 +2,8 @@ package quota
 
 import "slices"
 
-// Prune is the leader's command to delete records that hold nothing, and old periods. It names at most MaxItems in total.
+// Prune is the leader's command to delete records that hold nothing, and old periods. It also tells idle debtors of their limits.
+// It names at most MaxItems in total.
 type Prune struct {
 	// At is the proposer's time, from which it computed the dates.
 	At      int64      `cbor:"1,keyasint"`
@@ -10,6 +11,8 @@ type Prune struct {
 	Periods []PeriodID `cbor:"3,keyasint,omitempty"`
 	// Index has the keys of the index whose quotas had neither a record nor a period.
 	Index [][]byte `cbor:"55,keyasint,omitempty"`
+	// Relimits have the Limit and the Dates of records that pay a debt at another limit than their customer has now. They need StrictLevel.
+	Relimits []Item `cbor:"160,keyasint,omitempty"`
 }
 
 // Unused names a record that held nothing when the proposer read it.
@@ -20,7 +23,20 @@ type Unused struct {
 }
 
 // Len returns the number of records and periods in the command. A key of the index can be long, so it counts as several.
-func (c *Prune) Len() int { return len(c.Records) + len(c.Periods) + 8*len(c.Index) }
+func (c *Prune) Len() int { return len(c.Records) + len(c.Periods) + 8*len(c.Index) + len(c.Relimits) }
+
+// Relimit adds a stored record to the command if it has a debt, and its limit has changed. limitOf returns the present limit.
+func (c *Prune) Relimit(book *Book, key, value []byte, limitOf func(ID, *Label) (limit int64, ok bool)) error {
+	r, err := Decode[Record](value)
+	if err != nil || r.Owed == 0 || r.Label == nil || !book.Strict {
+		return err
+	}
+	id := ID(key[1:])
+	if limit, ok := limitOf(id, r.Label); ok && limit != r.Limit {
+		c.Relimits = append(c.Relimits, Item{Quota: id, Limit: limit, Dates: PartsOf(id, r.Cycle).Dates(c.At), Cycle: r.Cycle})
+	}
+	return nil
+}
 
 // Consider adds a stored key to the command if it can be deleted at c.At. A period can be deleted if it ended before keepFrom.
 func (c *Prune) Consider(book *Book, key, value []byte, keepFrom int64) error {
@@ -77,11 +93,19 @@ func (r *Record) holdsNothing(id ID, book *Book, part int64, off Safeguards) boo
 // deleted. If it returns ErrInvalid, it has changed nothing.
 func (s *Rules) Prune(c *Prune) (deleted int, err error) {
 	invalid := func(u Unused) bool { return u.Dates.Part < 0 || u.Dates.Part > 2*MaxUnits }
-	if c.Len() > MaxItems || slices.ContainsFunc(c.Records, invalid) {
+	unfit := func(it Item) bool { return !it.valid() || Windowless(it.Quota) || s.level < StrictLevel }
+	if c.Len() > MaxItems || slices.ContainsFunc(c.Records, invalid) || slices.ContainsFunc(c.Relimits, unfit) {
 		return 0, ErrInvalid
 	}
 	if c.At > s.book.Time { // the proposer's clock is ahead, and its dates may be in the future
 		return 0, nil
+	}
+	for i := range c.Relimits {
+		if it := &c.Relimits[i]; read[Record](s, RecordKey(it.Quota)).Owed > 0 {
+			r, t := s.openQuota(c.At, it)
+			t.pay(it.Limit)
+			s.saveQuota(r, &t, it)
+		}
 	}
 	for _, p := range c.Periods {
 		s.store.Delete(PeriodKey(p.Quota, p.Part))

@@ -108,7 +108,7 @@ func (s *Rules) renew(r *Record, t *Tally, holder uint64, it *Item) {
 		}
 		// A new billing day has reached the log after the part had ended. It is too late, as it is after a draw in the next part.
 		s.closePeriod(it.Quota, r)
-		t.Roll(next.Part, it.Limit)
+		t.Roll(next.Part, r.PastLimit(s.book, it.Limit))
 		r.Part = t.Part
 	}
 	s.keepTerms(it.Quota, r, next.Part)

@@ -530,9 +530,12 @@ func (s *Rules) moveToPresent(id ID, r *Record, t *Tally, dates Dates, limit int
 	if s.off.Lacks(PayAtNewLimit) {
 		t.Roll(part, r.Limit)
 	}
-	// The parts since the last item pay the debt at the new limit. At an old and lower one, it would last too long and refuse requests.
-	s.roll(r, t, part, limit)
+	past := r.PastLimit(s.book, limit)
+	s.roll(r, t, part, past)
 	t.Expire(now)
+	if past > limit { // this part has begun under the previous limit too
+		t.pay(past)
+	}
 	r.At = now
 	r.Part = t.Part
 }

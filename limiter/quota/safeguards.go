@@ -32,7 +32,7 @@ const (
 	OwedCounts
 	// IdlePartsPay: parts without any item pay debts too.
 	IdlePartsPay
-	// PayAtNewLimit: parts without any item pay at the limit of the next item.
+	// PayAtNewLimit: below StrictLevel, parts without any item pay at the limit of the next item, because no Relimit tells them.
 	PayAtNewLimit
 	// RefundToItsPart: a refund goes to the part of its advance.
 	RefundToItsPart

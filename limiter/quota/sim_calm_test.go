@@ -194,11 +194,23 @@ func (w *world) overspend(q *subject) {
 	}
 }
 
+// relimit tells the record of a debtor its limit, as the leader's pass does.
+func (w *world) relimit(q *subject) {
+	book := w.log.book(w.log.last())
+	c := &quota.Prune{At: book.Time}
+	if r := w.log.record(w.log.last(), q); r.Owed > 0 && book.Strict {
+		c.Relimits = []quota.Item{{Quota: q.id, Limit: q.limit, Dates: quota.DatesOf(q.id, c.At)}}
+		w.commit(func(rules *quota.Rules) { must(rules.Prune(c)) })
+		w.rest(0)
+	}
+}
+
 // payDebts writes nothing until debts and losses must be over. The limit may have risen. A client that keeps within the limit by
 // its own clock, with a margin of maxSkew on each side, is then never refused.
 func (w *world) payDebts(q *subject) {
 	w.overspend(q)
 	q.limit *= oneOf[int64](w, 1, 3)
+	w.relimit(q)
 	for range rule.CeilDiv(w.log.record(w.log.last(), q).Owed, q.limit) + 1 {
 		w.now = q.grid.End(q.grid.Last(q.grid.At(w.now) + 1))
 	}

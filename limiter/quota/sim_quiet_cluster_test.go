@@ -324,6 +324,7 @@ func (c *quietCluster) prune() {
 	p, key := &quota.Prune{At: c.logClock()}, quota.RecordKey(c.quota)
 	if value := c.state[string(key)]; value != nil {
 		succeed(p.Consider(c.book(), key, value, 0))
+		succeed(p.Relimit(c.book(), key, value, func(quota.ID, *quota.Label) (int64, bool) { return c.limit, true }))
 	}
 	c.commit(func(rules *quota.Rules) quota.Outcome {
 		must(rules.Prune(p))

@@ -41,8 +41,7 @@ func compareQuiet(w *world, level uint64) {
 	seed := w.Uint64()
 	idle, busy := newCustomer(w, seed, level, false), newCustomer(w, seed, level, true)
 	for range 30 {
-		// Debts across a changed limit do differ: see TestIdlePeriods_PayAQuotasDebtAtThePresentLimit.
-		mayChangeLimit := !idle.mayOwe() && !busy.mayOwe()
+		mayChangeLimit := !idle.mayDiffer() && !busy.mayDiffer()
 		idle.act(mayChangeLimit)
 		busy.act(mayChangeLimit)
 		w.check(idle.now == busy.now, "the histories are at the times %d and %d", idle.now, busy.now)
@@ -150,10 +149,10 @@ func (c *customer) act(mayChangeLimit bool) {
 	c.rest(c.one(2))
 }
 
-// mayOwe reports whether the quota's record has a debt, or a hold that can cause one.
-func (c *customer) mayOwe() bool {
+// mayDiffer reports whether a new limit could make the quota's debt depend on the traffic. A hold is settled under the record's limit.
+func (c *customer) mayDiffer() bool {
 	r := c.record(c.quota)
-	return r.Owed > 0 || len(r.Holds) > 0
+	return (r.Owed > 0 && !c.book().Strict) || len(r.Holds) > 0
 }
 
 // changeLimit sometimes changes the plan, or begins or ends an override. None of these is a command for the quota.
@@ -175,6 +174,7 @@ func (c *customer) changeLimit() {
 		for n := range c.nodes {
 			c.restart(n) // when it returns an allowance later, a node pays a debt at the limit that it has last seen
 		}
+		c.prune()
 	}
 }
 
@@ -393,7 +393,7 @@ func (c *customer) books() books {
 		b.Grants = append(b.Grants, fmt.Sprint(g.Reference, ": ", g.Left))
 	}
 	t := c.record(c.quota).Tally(c.quota, c.book(), 0)
-	t.Roll(c.parts().At(now), c.limit)
+	t.Roll(c.parts().At(now), c.record(c.quota).PastLimit(c.book(), c.limit))
 	b.QuotaUsed = t.Used()
 	for _, percent := range quietPolicy.NotifyAt {
 		if c.charged == t.Part && 100*b.QuotaUsed >= percent*c.limit {

@@ -142,6 +142,15 @@ func (t *Tally) payUpTo(units, limit int64) {
 	t.Owed -= units
 }
 
+// PastLimit returns the limit at which the parts since the record's last item pay its debt. limit is that of the present part.
+// Before StrictLevel, a changed limit also applied to the past.
+func (r *Record) PastLimit(book *Book, limit int64) int64 {
+	if book.Strict && r.Owed > 0 {
+		return r.Limit
+	}
+	return limit
+}
+
 // Roll advances to a later part. Each part that ends pays what it can of the debt.
 func (t *Tally) Roll(part, limit int64) {
 	// Parts without any request pay too. Otherwise a customer who has waited would still be refused for the debt.

@@ -38,12 +38,14 @@ func TestLedger_PlanChangesKeepWhatWasSpent(t *testing.T) {
 		}
 		c := &tokenClient{Sim: RestingSim(seed, nodes, rl), rl: rl}
 		rng := rand.New(rand.NewPCG(seed, 11))
-		var spent, highest int64
+		var spent, highest, previous int64
+		var restarted bool
 		for step := range 8 {
 			limit, node := plans[rng.IntN(len(plans))], rng.IntN(nodes)
 			c.setPlan(limit)
 			if rng.IntN(3) == 0 {
 				n := c.Nodes[rng.IntN(nodes)]
+				restarted = true
 				c.Kill(n)
 				c.Start(n, StartKeep)
 				c.pause(2000)
@@ -53,14 +55,14 @@ func TestLedger_PlanChangesKeepWhatWasSpent(t *testing.T) {
 			want := []int64{1, 1 + limit/10, limit}[rng.IntN(3)]
 			got := c.spendUpTo(node, want)
 			spent += got
-			// Under a lowered limit, a node's share of a token bucket does not pay for what the other nodes have spent.
-			exact := nodes == 1 || limit == highest
-			tooMany := exact && got > left
+			// Nodes collect each other's tokens only when they lower a burst, and only if they have not restarted since the spending.
+			tooMany := got > left && (nodes == 1 || limit == highest || (previous == highest && !restarted))
+			previous = limit
 			if got < min(want, left) || tooMany || spent > highest || c.Failure != "" {
 				t.Fatalf("seed %d, step %d, algorithm %d on %d nodes: %d of %d units pass, and %d of %d were left %s",
 					seed, step, alg, nodes, got, want, left, limit, c.Failure)
 			}
-			if !exact {
+			if nodes > 1 && limit < highest { // the peers' reports do not show what a node still owes
 				continue
 			}
 			left -= got
@@ -73,6 +75,25 @@ func TestLedger_PlanChangesKeepWhatWasSpent(t *testing.T) {
 			if sum := ledger.Sum(all, 1); sum.Remaining != left || remaining != left {
 				t.Fatalf("seed %d, step %d, algorithm %d on %d nodes: Remaining is %d, and explained as %+v; want %d of %d",
 					seed, step, alg, nodes, remaining, sum, left, limit)
+			}
+		}
+	}
+}
+
+func TestTokens_LoweredBurstCountsWhatOneNodeHasSpent(t *testing.T) {
+	t.Parallel()
+	for _, spent := range []int64{2, 6, 20} {
+		for first := range 3 {
+			c := newTokenClient(1, 3, rule.Rule{Limit: 60, Window: 86_400, Burst: 60}, 0)
+			c.spendUpTo(0, spent)
+			c.setPlan(10)
+			var got int64
+			for i := range 12 {
+				got += c.spendUpTo((first+i)%3, 1)
+			}
+			c.setPlan(60)
+			if raised := c.spendUpTo(first, 60); got != max(10-spent, 0) || spent+got+raised != 60 || c.Failure != "" {
+				t.Errorf("%d spent, from node %d on: %d pass under 10, and then %d under 60 %s", spent, first, got, raised, c.Failure)
 			}
 		}
 	}

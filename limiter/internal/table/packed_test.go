@@ -23,7 +23,7 @@ func TestPacked_KnowsEveryField(t *testing.T) {
 		{PeerState{}, "Peer Denied Unanswered Inc Seq AskSeq AskSubwindow AskWant AskSent BackoffUntil Counters"},
 		{ask{}, "BackoffUntil Waiting BySubwindow Queued OverdueAt Waiters Missed FailedSearches SearchedAt SearchFrom RepeatFrom"},
 		{Tokens{}, "Content Frac At Limit Burst Spent SpentAt SpentLimit Highest Due Missing Filled Spilled SpillEnded Birth Generation Counted CountFrom Loans"},
-		{TokenLoans{}, "In Out Peers InBorrowers Outdated FailedBorrows YieldTo"},
+		{TokenLoans{}, "In Out Peers InBorrowers Outdated Collection FailedBorrows YieldTo"},
 		{Lease{}, "Amount End Inc Seq Peer"},
 		{PeerTokens{}, "Content Heard Inc Seq AskSeq AskMono AskSent AskWant AskSilent Replaced ClaimedAt ServedInc ServedSeq BackoffUntil Counted CountFrom Denied Peer"},
 	} {

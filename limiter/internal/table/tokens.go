@@ -79,11 +79,20 @@ type TokenLoans struct {
 	InBorrowers bool
 	// Outdated is true if the rule has changed, and the peers have not been told yet. Packing drops it.
 	Outdated bool
+	// Collection is zero unless the burst was lowered below what a node had spent. Packing drops it.
+	Collection Collection
 	// FailedBorrows counts how many times in a row this node failed to borrow enough for a request (see tokenbucket/contest.go).
 	FailedBorrows uint8
 	// YieldTo is the end of a pause in borrowing, in monotonic nanoseconds. A node pauses after it has failed to borrow enough
 	// for a request, so that the nodes do not keep competing for the same tokens.
 	YieldTo int64
+}
+
+// Collection moves tokens to a node that has spent more than its share of a lowered burst (see tokenbucket/collect.go).
+type Collection struct {
+	Due   int64 // the milliunits that this node asks its peers for
+	Left  int64 // the milliunits that the client may spend here meanwhile
+	Until int64 // in monotonic nanoseconds
 }
 
 // Lease is a temporary loan of tokens. It also moves that much of the bucket's capacity (the room for tokens) to the borrower.

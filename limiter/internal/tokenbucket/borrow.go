@@ -224,6 +224,9 @@ func (c *lender) before(d *lender) bool {
 func (bs *Buckets) MayBorrow(
 	_ *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter,
 ) bool {
+	if awaitsCollection(b.Tokens, cost) {
+		return false
+	}
 	begun := w != nil && w.Waited
 	if begun && b.Tokens != nil && bs.WithinLimit(b, t) {
 		return true

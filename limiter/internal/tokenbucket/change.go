@@ -40,6 +40,7 @@ func (bs *Buckets) changeRule(b *table.Bucket, ps *roster.Phases, limit, burst, 
 	forgetCounts(tk)
 	if r := ps.Roster(); r != nil && len(r.Peers) > 1 && !b.Overflow {
 		tk.EnsureLoans().Outdated = true
+		tk.Loans.Collection = table.Collection{}
 	}
 	if !tk.Spent && !hasLoans(tk) {
 		tk.Highest = burst
@@ -187,7 +188,7 @@ func (bs *Buckets) AnnounceRule(c *rule.Charge, t rule.Instant, out *wire.Outbox
 	}
 }
 
-// announceRule asks each peer for one milliunit if b's rule has changed. Only requests and asks bring a node the new rule, so an
+// announceRule asks each peer for a loan if b's rule has changed: what it collects, or one milliunit. Only requests and asks bring a node the new rule, so an
 // idle peer would go on refilling at the old rate. The peer's response also tells what it holds under the new rule.
 func (bs *Buckets) announceRule(sh *table.Shard, b *table.Bucket, t rule.Instant, out *wire.Outbox) {
 	if b.Tokens.Loans == nil || !b.Tokens.Loans.Outdated {
@@ -198,11 +199,12 @@ func (bs *Buckets) announceRule(sh *table.Shard, b *table.Bucket, t rule.Instant
 	if r == nil {
 		return
 	}
+	due := dueFromPeers(b.Tokens)
 	for pos, peer := range r.Peers {
 		k := peerTokensOf(b.Tokens, peer)
-		justAsked := k != nil && k.AskSent != 0 && t.Mono-k.AskSent <= table.StaleNanos
+		justAsked := due == 0 && k != nil && k.AskSent != 0 && t.Mono-k.AskSent <= table.StaleNanos
 		if pos != r.Self && !r.Left(pos) && !justAsked && !bs.Peers.At(peer).Avoid(b.Span, t.Mono) {
-			bs.askTokens(sh, b, r, pos, &rl, 1, 0, t, out)
+			bs.askTokens(sh, b, r, pos, &rl, max(due, 1), 0, t, out)
 		}
 	}
 }

@@ -61,6 +61,9 @@ func (bs *Buckets) onLeaseAsk(t rule.Instant, from uint16, h wire.Header, m *wir
 			answer.Flags = rule.Bit(b.Tokens.Inexact()) * wire.FlagInexact // This also clears FlagDenied.
 		}
 		answer.Content = b.Tokens.Content + claimed // so that the asker asks again
+		if dueFromPeers(b.Tokens) > 0 {
+			bs.announceRule(sh, b, t, out)
+		}
 	}
 	sh.Stats.AsksAnswered++
 	bs.Trim(sh, t.Mono)
@@ -165,6 +168,7 @@ func (bs *Buckets) onLeaseAnswer(t rule.Instant, from uint16, h wire.Header, m *
 			markInexact(tk, min(tk.Limit, m.Rule.Limit), b.Span.Nanos())
 		}
 		sh.Stats.Received += uint64(m.Lent)
+		bs.collect(b)
 		if tk.Content <= own { // The tokens fit without the borrowed capacity, so the donor can refill it at once.
 			bs.giveBack(sh, b, own, t, out)
 		} else if !tk.Loans.InBorrowers {

@@ -114,12 +114,15 @@ func (bs *Buckets) refill(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mon
 	// If the rule has changed since the last refill, the node does not know when. So it refills the whole period with the lower
 	// of the two limits and the lower of the two bursts, which never credits too much.
 	changed := limit != tk.Limit || burst != tk.Burst
+	var over overspent
 	if burst < tk.Burst && !b.Overflow {
+		over = excessUnder(b, ps, limit, burst, now)
 		lowerBurst(b, ps, limit, burst)
 	}
 	bs.advance(b, ps, now, min(limit, tk.Limit), min(burst, tk.Burst))
 	if changed {
 		bs.changeRule(b, ps, limit, burst, now)
+		beginCollection(b, ps, over)
 	}
 	clearIfFull(tk)
 	return ownCap(b, ps.At(now), limit, burst)

@@ -56,7 +56,7 @@ func (bs *Buckets) Try(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule
 	tk := b.Tokens
 	current := b.Overflow || underCurrentName(bs, v, b, t)
 	cost := c.Cost * rule.Unit
-	if !current || cost > tk.Content {
+	if !current || cost > tk.Content || awaitsCollection(tk, cost) {
 		return rule.Refused
 	}
 	roomAfterPause := tk.Missing > 0 && tk.At-tk.SpentAt >= pauseNanos
@@ -84,6 +84,9 @@ func (bs *Buckets) Commit(
 ) {
 	markDirty(sh, b)
 	ps := bs.Phases.Load()
+	if running := collection(b.Tokens); running != nil {
+		running.Left -= c.Cost * rule.Unit
+	}
 	if tk := b.Tokens; tk.Loans != nil && len(tk.Loans.In) > 0 {
 		if own := ownCap(b, ps.At(tk.At), tk.Limit, tk.Burst); tk.Content <= own {
 			bs.giveBack(sh, b, own, t, out)
@@ -152,6 +155,9 @@ func (bs *Buckets) Report(
 	}
 	own := bs.refill(b, ps, &c.Rule, t.Mono)
 	held := min(b.Tokens.Content+bs.unclaimedWhole(b, ps)+HeldElsewhere(b, ps, &c.Rule, b.Tokens.At), c.Rule.Burst*rule.Unit)
+	if running := collection(b.Tokens); running != nil {
+		held = max(min(held-running.Due, running.Left), 0)
+	}
 	verdict.Remaining = held / rule.Unit
 	after := func(units int64) int64 {
 		return NanosUntil(units*rule.Unit-held, b.Tokens.Frac, c.Rule.Limit*rule.Unit, b.Span.Nanos())

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/authapi/policy"
 	"sluice/authapi/usage"
 	"sluice/authapi/usage/period"
 	"sluice/limiter"
@@ -55,6 +56,38 @@ func TestPruner_DeletesTheIndexLast(t *testing.T) {
 			t.Errorf("the index has %d quotas, want %d: %v", len(left), want, err)
 		}
 		f.Now += 60 * day
+	}
+}
+
+func TestPruner_TellsAnIdleDebtorItsLimit(t *testing.T) {
+	t.Parallel()
+	f, id := fsmtest.Fresh(t), fsmtest.Month(1)
+	f.Must(state.RaiseLevel{Level: state.Level})
+	f.Must(state.Horizon{Until: f.Now + 600_000})
+	item := quota.Item{
+		Quota: id, Limit: 100, Dates: quota.DatesOf(id, f.Now), Need: 1,
+		Label: &quota.Label{Subject: limiter.QuotaSubject{Organization: "org_a", Owner: "acme"}, Limit: 100, At: f.Now},
+	}
+	record := func() *quota.Record {
+		return fsmtest.Get[*quota.Record](t)(quota.Read[quota.Record](f.View, quota.RecordKey(id)))
+	}
+	f.Must(state.SyncQuotas{Node: "a", Sync: quota.Encode(quota.Sync{Number: 1, File: 1, At: f.Now, Items: []quota.Item{item}})})
+	item.Allowance, item.Spent, item.Need = record().Allowances[0].ID, 500, 0
+	f.Must(state.SyncQuotas{Node: "a", Sync: quota.Encode(quota.Sync{Number: 2, File: 1, At: f.Now, Items: []quota.Item{item}})})
+
+	p := quotas.Pruner{
+		View: f.View, Clock: func() time.Time { return time.UnixMilli(f.Now) },
+		Propose: func(_ context.Context, _ [16]byte, c state.Command) (state.Result, error) { return f.Must(c), nil },
+		Subject: func(text string) (policy.Subject, error) {
+			if text != "owner:org_a:acme" {
+				t.Errorf("got the subject %q", text)
+			}
+			return policy.Subject{Buckets: []policy.SubjectBucket{{Quota: id, Rule: id.Rule(300)}}}, nil
+		},
+	}
+	fsmtest.Get[[]byte](t)(p.Page(t.Context(), quota.RecordPrefix, []byte{quota.RecordPrefix}))
+	if r := record(); r.Limit != 300 || r.Owed != 200 {
+		t.Errorf("got the limit %d and a debt of %d, want 300 and 200", r.Limit, r.Owed)
 	}
 }
 

@@ -2,11 +2,14 @@ package quotas
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
+	"sluice/authapi/policy"
 	"sluice/limiter/quota"
 	"sluice/node/consensus"
 	"sluice/node/wait"
@@ -23,7 +26,7 @@ const (
 )
 
 // Pruner deletes the records of quotas that hold nothing, and the periods that are older than the retention. It also ends overdue
-// holds and leases. Its position is not replicated: each leader has its own. All exported fields are required.
+// holds and leases, and tells idle debtors of changed limits. Its position is not replicated: each leader has its own. All exported fields are required.
 type Pruner struct {
 	View    *raftfsm.View
 	Propose func(context.Context, [16]byte, state.Command) (state.Result, error)
@@ -34,8 +37,10 @@ type Pruner struct {
 	// ClockConfirmed reports whether Clock is reliable enough to delete records by age.
 	ClockConfirmed func() bool
 	Clock          func() time.Time
-	Retention      time.Duration
-	Log            *slog.Logger
+	// Subject returns the buckets of a subject, as an operator names it.
+	Subject   func(text string) (policy.Subject, error)
+	Retention time.Duration
+	Log       *slog.Logger
 	// DeadAfter and MaxClockSkew are the settings with these names in [limits].
 	DeadAfter, MaxClockSkew time.Duration
 
@@ -100,7 +105,12 @@ func (p *Pruner) Page(ctx context.Context, prefix byte, from []byte) (next []byt
 		if prefix == quota.IndexPrefix {
 			indexed = append(indexed, bytes.Clone(key))
 		}
-		return true, c.Consider(book, key, value, keepFrom)
+		before := c.Len()
+		err := c.Consider(book, key, value, keepFrom)
+		if err == nil && prefix == quota.RecordPrefix && c.Len() == before {
+			err = c.Relimit(book, key, value, p.limitOf)
+		}
+		return true, err
 	})
 	if err == nil {
 		indexed, err = p.considerIndexed(&c, indexed)
@@ -112,6 +122,20 @@ func (p *Pruner) Page(ctx context.Context, prefix byte, from []byte) (next []byt
 		err = p.commit(ctx, state.PruneQuotas{Prune: quota.Encode(c)})
 	}
 	return next, err
+}
+
+// limitOf returns the limit that a request would have now. ok is false if the quota's customer or policy is gone.
+func (p *Pruner) limitOf(id quota.ID, l *quota.Label) (limit int64, ok bool) {
+	text := cmp.Or(l.Subject.Key, l.Subject.User, l.Subject.Organization)
+	if l.Subject.Key == "" && l.Subject.Owner != "" {
+		text = "owner:" + l.Subject.Organization + ":" + l.Subject.Owner
+	}
+	subject, err := p.Subject(text)
+	i := slices.IndexFunc(subject.Buckets, func(b policy.SubjectBucket) bool { return b.Quota == id })
+	if err != nil || i < 0 {
+		return 0, false
+	}
+	return subject.Buckets[i].Rule.Limit, true
 }
 
 // commit proposes a command, and returns a refusal as an error.

@@ -225,7 +225,7 @@ const refund = ({ id }, refunds, reference) => change({
   effect: 'This undoes the payment, with the credits that the customer has used. Sluice does not tell your payment provider.',
   body: [refundPreview({ id, refunds }), fields(
     amountField('Only a part', { required: false, placeholder: 'all' }),
-    field({ label: 'Reference', name: 'reference', hint: 'A part needs one, such as the id of the refund.' }))],
+    field({ label: 'Reference', name: 'reference', hint: 'Only for a part, such as the id of the refund.' }))],
   call: (v) => grantCall(id, { refunds, amount: v.amount ? -v.amount : undefined, reference: v.reference || undefined }),
   command: (v) => command('grant', id, v.amount || false, flag('refund', refunds), flag('reference', v.reference)),
   done: (g, status) => repetition(g, status) || granted(g),
