@@ -202,7 +202,7 @@ func (s *Service) Run(ctx context.Context) {
 	}
 }
 
-// Prune drops the days that are too old or too many, and sums up old hours. If nothing is due, it proposes nothing.
+// Prune drops the days that are too old, and sums up old hours. If usage is too large, days lose their detail, and then go. If nothing is due, it proposes nothing.
 func (s *Service) Prune(ctx context.Context) error {
 	for s.cfg.ClockConfirmed() { // a clock that is far ahead would drop usage that is not yet invoiced
 		extent, err := s.cfg.Table.UsageExtent()
@@ -217,6 +217,10 @@ func (s *Service) Prune(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		detailed, err := s.cfg.Table.NextUsageDay(extent.Summed)
+		if err != nil {
+			return err
+		}
 		now := s.cfg.Clock()
 		today := int(clampTime(now.Unix()) / daySeconds)
 		keepFrom := s.cfg.Zone.DayStart(clampTime(now.Add(-s.cfg.Retention).Unix()))
@@ -224,6 +228,9 @@ func (s *Service) Prune(ctx context.Context) error {
 		cmd := s.fold(hourly, today)
 		switch {
 		case oldest < drop, cmd.FoldBefore > 0: // this comes first, because it may free enough room
+		case extent.Bytes > s.cfg.MaxBytes && detailed >= 0 && detailed < today && s.cfg.State.Level() >= state.Level16:
+			cmd.SumBefore = uint16(detailed + 1)
+			s.cfg.Logger.Warn("a day of usage loses its keys, routes and tags; raise usage.max_bytes", "day", formatDate(int64(detailed)))
 		case extent.Bytes > s.cfg.MaxBytes && oldest < today:
 			drop = oldest + 1
 			s.cfg.Logger.Warn("a day of usage is dropped early; raise usage.max_bytes", "day", formatDate(int64(oldest)))

@@ -198,6 +198,26 @@ func TestUsage_Pages(t *testing.T) {
 	}
 }
 
+func TestUsage_LosesItsKeysBeforeItsDays(t *testing.T) {
+	t.Parallel()
+	u := apitest.StartMetered(t, func(cfg *authapi.Config) { cfg.Usage.MaxBytes = 2000 })
+	for _, hour := range []string{"2026-02-02T00", "2026-02-24T01", "2026-02-25T03"} {
+		for key := range 2000 {
+			u.Used(fmt.Sprint("owner", key%2), fmt.Sprint("key_", key), hour)
+		}
+		u.Server.Usage().Flush(t.Context())
+	}
+	if err := u.Server.Usage().Prune(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	const query = "?since=2026-02-01&until=2026-03-01&by="
+	u.WantCSV(query+"day", "2026-02-02,2000,0,0,2000,0,0", "2026-02-24,2000,0,0,2000,0,0", "2026-02-25,2000,0,0,2000,0,0")
+	u.WantCSV(query+"owner", "owner0,3000,0,0,3000,0,0", "owner1,3000,0,0,3000,0,0")
+	if gaps := u.Report(query + "key").Gaps; len(gaps) == 0 {
+		t.Error("the report by key names no gap")
+	}
+}
+
 func TestUsage_OldDays(t *testing.T) {
 	t.Parallel()
 	for maxBytes, want := range map[int64][]string{0: {"2026-02-02,1,0,0,1,0,0", "2026-02-24,2,0,0,2,0,0", "2026-02-25,1,0,0,1,0,0"}, 120: {"2026-02-25,1,0,0,1,0,0"}} {

@@ -33,6 +33,8 @@ type PruneUsage struct {
 	FoldBefore uint16 `cbor:"2,keyasint"` // earlier days keep their sums and lose their hours
 	// Midnight is the minute of those days at which a local day begins. The hours before and after it are summed up separately.
 	Midnight uint16 `cbor:"60,keyasint,omitempty" level:"5"`
+	// The days before SumBefore keep only the sums of their owners.
+	SumBefore uint16 `cbor:"160,keyasint,omitempty" level:"16"`
 }
 
 // CommandType implements Command.
@@ -62,4 +64,6 @@ type UsageExtent struct {
 	DaysFrom  uint16 `cbor:"2,keyasint"` // earlier days are dropped, wholly or in part
 	HoursFrom uint16 `cbor:"3,keyasint"` // earlier days have lost their hours, wholly or in part
 	Folded    []byte `cbor:"4,keyasint"` // the bound of the last page that has lost its hours
+	// Summed is the bound of the last page that has lost its keys, routes and tags.
+	Summed []byte `cbor:"160,keyasint,omitempty"`
 }

@@ -2,7 +2,6 @@ package usage
 
 import (
 	"bytes"
-	"maps"
 	"slices"
 
 	"sluice/raftfsm/batch"
@@ -65,16 +64,7 @@ func addBounded(b *batch.Batch, in *arrivingRows, most uint64) (grown int64) {
 			grown += usageTable.add(b, sums)
 		}
 	}
-	for _, key := range slices.Sorted(maps.Keys(d.rooms)) { // sorted, because the rules must not depend on a map's order
-		if *d.rooms[key] == (state.UsageRoom{}) && b.Level() >= state.TenantLevel {
-			continue
-		}
-		if !b.Has([]byte(key)) {
-			grown += int64(len(key) + roomBytes)
-		}
-		b.Store([]byte(key), d.rooms[key])
-	}
-	return grown
+	return grown + d.storeRooms()
 }
 
 // firstRooms returns the leading rows that need at most maxRooms rooms.

@@ -106,6 +106,9 @@ func Prune(b *batch.Batch, c state.PruneUsage) state.Result {
 	if count == 0 {
 		count = foldUsage(b, extent, c.FoldBefore, c.Midnight)
 	}
+	if count == 0 {
+		count = sumByOwner(b, extent, c.SumBefore)
+	}
 	if count > 0 {
 		b.Store(record.AtUsageExtent, extent)
 	}
