@@ -1,6 +1,8 @@
 package admin
 
 import (
+	"context"
+	"fmt"
 	"net/http"
 
 	"sluice/authapi/operator"
@@ -8,6 +10,7 @@ import (
 	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
 	"sluice/node/membership"
+	"sluice/raftfsm/state"
 )
 
 func (a *Server) listWebhooks(r *http.Request) (page operator.Page[adminapi.Webhook], err error) {
@@ -28,7 +31,7 @@ func (a *Server) skipWebhookEvent(r *http.Request, in adminapi.WebhookSkip) (adm
 		return adminapi.WebhookSkipped{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input",
 			"webhook and event_id are required; `sluice webhook list` shows both")
 	}
-	skipped, err := a.webhooks.Skip(r.Context(), in.Webhook, in.EventID)
+	skipped, err := a.skipEvents(r.Context(), in)
 	if err != nil {
 		return adminapi.WebhookSkipped{}, err
 	}
@@ -37,4 +40,13 @@ func (a *Server) skipWebhookEvent(r *http.Request, in adminapi.WebhookSkip) (adm
 	e.SubjectType, e.ActorID, e.IP, e.UserAgent = "webhook", by.Name, by.Address, web.Printable(by.UserAgent)
 	a.membership.Record(r.Context(), e)
 	return adminapi.WebhookSkipped{Webhook: in.Webhook, EventID: skipped.ID, Event: skipped.Event}, nil
+}
+
+// skipEvents skips one event, or discards a whole queue. For a queue, the result only says how many events it had.
+func (a *Server) skipEvents(ctx context.Context, in adminapi.WebhookSkip) (*state.AuditEvent, error) {
+	if in.EventID != "all" {
+		return a.webhooks.Skip(ctx, in.Webhook, in.EventID)
+	}
+	count, err := a.webhooks.Discard(ctx, in.Webhook)
+	return &state.AuditEvent{ID: in.EventID, Event: fmt.Sprint(count, " events")}, err
 }

@@ -49,3 +49,6 @@ type WebhookSkipped struct {
 	EventID string `json:"event_id"`
 	Event   string `json:"event"`
 }
+
+// WebhookUnconfigured is the Problem of a webhook whose entry was deleted while it had pending events.
+const WebhookUnconfigured = "the leader's configuration does not have it"

@@ -87,6 +87,44 @@ func waitStatus(t *testing.T, m *nodetest.Member, want ...string) (status node.C
 	return status
 }
 
+func TestDelivery_ACorrectedURLGetsThePendingEvents(t *testing.T) {
+	t.Parallel()
+	got := &receivers{t: t}
+	server := httptest.NewServer(got)
+	t.Cleanup(server.Close)
+	file := filepath.Join(t.TempDir(), "secret")
+	nodetest.WriteFiles(t, map[string][]byte{file: []byte(strings.Join(secrets, "\n"))})
+	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+		nodetest.Admin(i, cfg)
+		cfg.Webhooks = []webhook.Entry{{URL: server.URL + "/moved", SecretFile: file, Events: []string{"quota.*", "balance.*"}, Organizations: []string{"org_a"}}}
+	})).Members[0]
+	waitFor := func(path string, pending, delivered uint64) {
+		t.Helper()
+		nodetest.WaitFor(t, "the only webhook is at "+path, func() error {
+			status, err := nodetest.ClusterStatus(m)
+			if w := status.Webhooks; err == nil && (len(w) != 1 || w[0].URL != server.URL+path || w[0].Pending != pending || w[0].Delivered != delivered || w[0].Problem != "" && pending == 0) {
+				return fmt.Errorf("the webhooks are %+v", w)
+			}
+			return err
+		})
+	}
+	waitFor("/moved", 0, 0)
+	for id, name := range map[string]string{"evt_1": "quota.reached", "evt_2": "balance.low"} {
+		event := state.AuditEvent{ID: id, Event: name, OrganizationID: "org_a", At: time.Now().UnixMilli()}
+		if _, err := m.Node.Cluster().Propose(nodetest.Context(t), nodetest.RequestID(), state.AppendAudit{Events: []state.AuditEvent{event}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	waitFor("/moved", 2, 0)
+	cfg := m.Config
+	cfg.Webhooks = []webhook.Entry{{URL: server.URL + "/good", SecretFile: file, Events: []string{"quota.*"}, Organizations: []string{"org_a"}}}
+	if err := m.Node.Reload(func() (node.Config, error) { return cfg, nil }); err != nil {
+		t.Fatal(err)
+	}
+	waitFor("/good", 0, 1)
+	got.want("evt_1")
+}
+
 func TestDelivery(t *testing.T) {
 	t.Parallel()
 	got := &receivers{t: t}
@@ -160,6 +198,12 @@ func TestDelivery(t *testing.T) {
 	got.want(ids[1:]...)
 	for _, other := range c.Members {
 		reload(other)
+	}
+	waitStatus(t, m, "a 3 the leader's configuration does not have it", "b 0")
+	for _, skip := range []struct{ webhook, code string }{{"b", "conflict"}, {"a", ""}} {
+		if p := nodetest.AdminCall(t, m, "/v1/webhooks/skip", adminapi.WebhookSkip{Webhook: skip.webhook, EventID: "all"}, new(any)); p.Code != skip.code {
+			t.Errorf("skip all of %s: %q, %s", skip.webhook, p.Code, p.Detail)
+		}
 	}
 	waitStatus(t, m, "b 0")
 	var log operator.AuditPage

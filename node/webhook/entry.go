@@ -36,6 +36,9 @@ func (e *Entry) name() string {
 	return fmt.Sprintf("wh_%x", sum[:4])
 }
 
+// isUnnamed matches the name that an entry without one gets.
+var isUnnamed = regexp.MustCompile(`^wh_[0-9a-f]{8}$`)
+
 // ShownURL returns the URL without its query, which may hold a token.
 func (e *Entry) ShownURL() string {
 	shown, _, _ := strings.Cut(e.URL, "?")

@@ -2,6 +2,7 @@ package webhook
 
 import (
 	"context"
+	"net/http"
 	"slices"
 	"strconv"
 	"time"
@@ -48,17 +49,58 @@ func (s *Service) register(ctx context.Context) error {
 		missing := i < 0 && len(list) < state.MaxWebhooks
 		differs := i >= 0 && !(slices.Equal(list[i].Events, r.Events) && slices.Equal(list[i].Organizations, r.Organizations))
 		if missing || differs && leads {
-			if err := s.propose(ctx, state.PutWebhook{Webhook: r.filter()}); err != nil {
+			w := r.filter()
+			if missing {
+				w.Replaces = s.replacedBy(r, list)
+			} else {
+				w.Replaces = list[i].Replaces
+			}
+			if err := s.propose(ctx, state.PutWebhook{Webhook: w}); err != nil {
 				return err
 			}
 		}
 	}
 	for _, w := range list {
 		if leads && s.abandoned(ctx, w.Name) {
-			return s.remove(ctx, w.Name)
+			if err := s.retire(ctx, w, list); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
+}
+
+// replacedBy returns the registered webhook whose URL the new receiver r corrects, or "". An entry without a name is known by its URL. So
+// it replaces another if it is the only such entry that this node has added, and the other the only one that this node lacks.
+func (s *Service) replacedBy(r *receiver, list []state.Webhook) string {
+	receivers := *s.receivers.Load()
+	added := slices.DeleteFunc(slices.Clone(receivers), func(r *receiver) bool { return r.Name != "" || indexOf(list, r.name()) >= 0 })
+	gone := slices.DeleteFunc(slices.Clone(list), func(w state.Webhook) bool {
+		return !isUnnamed.MatchString(w.Name) || slices.ContainsFunc(receivers, func(r *receiver) bool { return r.name() == w.Name })
+	})
+	if r.Name != "" || len(added) != 1 || len(gone) != 1 || s.cfg.FSM.Level() < state.Level16 {
+		return ""
+	}
+	return gone[0].Name
+}
+
+// retire removes a webhook that no member has. Its pending events go to the webhook that replaces it. Without one, they wait for an operator.
+func (s *Service) retire(ctx context.Context, w state.Webhook, list []state.Webhook) error {
+	queue, _, err := s.cfg.FSM.View().WebhookQueue(w.Name)
+	if err != nil {
+		return err
+	}
+	c := state.RemoveWebhook{Name: w.Name}
+	undelivered := queue.Pending()
+	if i := slices.IndexFunc(list, func(heir state.Webhook) bool { return heir.Replaces == w.Name }); i >= 0 {
+		c.Heir, undelivered = list[i].Name, 0
+	}
+	beingRemoved := len(w.Events) == 0
+	if undelivered > 0 && !beingRemoved {
+		return nil
+	}
+	c.Audit = s.removal(w.Name, undelivered)
+	return s.propose(ctx, c)
 }
 
 func indexOf(list []state.Webhook, name string) int {
@@ -75,17 +117,24 @@ func (s *Service) abandoned(ctx context.Context, name string) bool {
 	return !mayHave(datadir.Member{ID: s.cfg.Self}) && !slices.ContainsFunc(s.cfg.Members(), mayHave)
 }
 
-func (s *Service) remove(ctx context.Context, name string) error {
-	queue, _, err := s.cfg.FSM.View().WebhookQueue(name)
+// Discard removes a webhook that no member has, with its pending events. It returns their number.
+func (s *Service) Discard(ctx context.Context, name string) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*clusterTimeout)
+	defer cancel()
+	queue, _, err := s.queueOf(ctx, name)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	if queue.Pending() > 0 {
-		s.cfg.Log.Warn("removing a webhook with undelivered events", "webhook", name, "events", queue.Pending())
+	if !s.abandoned(ctx, name) {
+		return 0, web.NewProblem(http.StatusConflict, "conflict", "nothing was skipped: first delete the webhook's entry on every node, and start all nodes")
 	}
+	return queue.Pending(), s.propose(ctx, state.RemoveWebhook{Name: name, Audit: s.removal(name, queue.Pending())})
+}
+
+func (s *Service) removal(name string, undelivered uint64) []state.AuditEvent {
 	event := s.systemEvent("webhook.removed", name)
-	event.Detail = []state.Pair{{Name: "undelivered", Value: strconv.FormatUint(queue.Pending(), 10)}}
-	return s.propose(ctx, state.RemoveWebhook{Name: name, Audit: []state.AuditEvent{event}})
+	event.Detail = []state.Pair{{Name: "undelivered", Value: strconv.FormatUint(undelivered, 10)}}
+	return []state.AuditEvent{event}
 }
 
 func (s *Service) systemEvent(name, webhook string) state.AuditEvent {

@@ -14,17 +14,7 @@ import (
 func (s *Service) Skip(ctx context.Context, name, eventID string) (*state.AuditEvent, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*clusterTimeout)
 	defer cancel()
-	if err := s.cfg.Cluster.CatchUp(ctx); err != nil {
-		return nil, err
-	}
-	registered, err := s.cfg.FSM.View().Webhooks()
-	if err != nil {
-		return nil, err
-	}
-	if indexOf(registered, name) < 0 {
-		return nil, web.NewProblem(http.StatusNotFound, "not_found", "the cluster has no such webhook; `sluice webhook list` shows the names")
-	}
-	switch _, first, err := s.cfg.FSM.View().WebhookQueue(name); {
+	switch _, first, err := s.queueOf(ctx, name); {
 	case err != nil:
 		return nil, err
 	case first == nil:

@@ -80,7 +80,7 @@ func (s *Service) List(ctx context.Context) ([]adminapi.Webhook, error) {
 		case unanswered != nil:
 			shown.Problem = "no leader answers"
 		case !configured:
-			shown.Problem = "the leader's configuration does not have it"
+			shown.Problem = adminapi.WebhookUnconfigured
 		case r.Failure != "":
 			shown.Problem = r.Failure
 		case s.age(first) > lateAfter:
@@ -172,4 +172,19 @@ func (s *Service) Stats() Stats {
 		}
 	}
 	return stats
+}
+
+// queueOf returns the current queue of a registered webhook, and its first event.
+func (s *Service) queueOf(ctx context.Context, name string) (queue state.WebhookQueue, first *state.AuditEvent, err error) {
+	if err := s.cfg.Cluster.CatchUp(ctx); err != nil {
+		return queue, nil, err
+	}
+	registered, err := s.cfg.FSM.View().Webhooks()
+	if err != nil {
+		return queue, nil, err
+	}
+	if indexOf(registered, name) < 0 {
+		return queue, nil, web.NewProblem(http.StatusNotFound, "not_found", "the cluster has no such webhook; `sluice webhook list` shows the names")
+	}
+	return s.cfg.FSM.View().WebhookQueue(name)
 }

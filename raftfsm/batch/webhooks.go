@@ -21,12 +21,17 @@ func queueForWebhooks(b *Batch, events []*state.AuditEvent) {
 		return
 	}
 	for _, w := range *LoadOrZero[[]state.Webhook](b, record.AtWebhooks) {
-		selected := slices.DeleteFunc(slices.Clone(events), func(e *state.AuditEvent) bool {
-			return !selectsEvent(&w, e.Event) || !selectsOrganization(b, &w, e.OrganizationID)
-		})
-		if len(selected) > 0 {
-			enqueue(b, w.Name, selected)
-		}
+		QueueFor(b, &w, events)
+	}
+}
+
+// QueueFor appends the events that a webhook selects to its queue.
+func QueueFor(b *Batch, w *state.Webhook, events []*state.AuditEvent) {
+	selected := slices.DeleteFunc(slices.Clone(events), func(e *state.AuditEvent) bool {
+		return !selectsEvent(w, e.Event) || !selectsOrganization(b, w, e.OrganizationID)
+	})
+	if len(selected) > 0 {
+		enqueue(b, w.Name, selected)
 	}
 }
 

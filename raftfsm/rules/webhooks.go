@@ -13,6 +13,9 @@ import (
 // maxRemovedEvents is how many pending events one command removes.
 const maxRemovedEvents = 5000
 
+// maxMovedEvents is the same for a queue with an heir.
+const maxMovedEvents = 200
+
 // putWebhook applies [state.PutWebhook].
 func putWebhook(b *batch.Batch, c state.PutWebhook) state.Result {
 	w := c.Webhook
@@ -54,7 +57,16 @@ func removeWebhook(b *batch.Batch, c state.RemoveWebhook) state.Result {
 	}
 	key := record.Webhook.Key(c.Name)
 	queue := batch.LoadOrZero[state.WebhookQueue](b, key)
-	if advanceQueue(b, c.Name, queue, min(queue.Pending(), maxRemovedEvents)); queue.Pending() == 0 {
+	count := min(queue.Pending(), maxRemovedEvents)
+	if heir := slices.IndexFunc(list, func(w state.Webhook) bool { return w.Name == c.Heir }); heir >= 0 && heir != i {
+		count = min(count, maxMovedEvents)
+		events := make([]*state.AuditEvent, count)
+		for n := range count {
+			events[n] = batch.LoadOrZero[state.AuditEvent](b, record.WebhookEventKey(c.Name, queue.Done+1+n))
+		}
+		batch.QueueFor(b, &list[heir], events)
+	}
+	if advanceQueue(b, c.Name, queue, count); queue.Pending() == 0 {
 		b.Delete(key)
 		list = slices.Delete(list, i, i+1)
 	}

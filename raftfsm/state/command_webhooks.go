@@ -15,6 +15,8 @@ type Webhook struct {
 	Name          string   `cbor:"1,keyasint"`
 	Events        []string `cbor:"2,keyasint"` // names, or prefixes that end with *; empty while the webhook is being removed
 	Organizations []string `cbor:"3,keyasint"` // ids, or AllOrganizations; empty: the sellers
+	// Replaces names the webhook whose pending events this one gets, once no node has that one.
+	Replaces string `cbor:"160,keyasint,omitempty" level:"16"`
 }
 
 // WebhookQueue is a webhook's cursor. Events are numbered from 1, and those after Done are pending.
@@ -37,6 +39,8 @@ type PutWebhook struct {
 type RemoveWebhook struct {
 	Name  string       `cbor:"1,keyasint"`
 	Audit []AuditEvent `cbor:"2,keyasint"`
+	// Heir names a webhook that gets the events which its filter selects.
+	Heir string `cbor:"160,keyasint,omitempty" level:"16"`
 }
 
 // AckWebhook removes a delivered event from a webhook's queue. It changes nothing unless that event is the first.

@@ -70,7 +70,7 @@ func (c *webhookTestCommand) Run(ctx context.Context, env shell.Env) error {
 
 type webhookSkipCommand struct {
 	Webhook string `arg:"" help:"The webhook's name."`
-	Event   string `arg:"" help:"The id of its first pending event, from 'sluice webhook list'."`
+	Event   string `arg:"" help:"The id of its first pending event, from 'sluice webhook list'. 'all' discards the queue of a webhook that no node has."`
 	adminclient.Flags
 }
 
@@ -79,7 +79,7 @@ func (c *webhookSkipCommand) Run(ctx context.Context, env shell.Env) error {
 	skip := adminapi.WebhookSkip{Webhook: c.Webhook, EventID: c.Event}
 	req := adminclient.NewRequest(adminapi.SkipWebhookEvent, skip, adminclient.DefaultTimeout)
 	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, s adminapi.WebhookSkipped) error {
-		_, err := fmt.Fprintf(w, "%s has skipped %s (%s); the event stays in the audit log\n", s.Webhook, s.EventID, s.Event)
+		_, err := fmt.Fprintf(w, "%s has skipped %s (%s); the audit log keeps skipped events\n", s.Webhook, s.EventID, s.Event)
 		return err
 	})
 }

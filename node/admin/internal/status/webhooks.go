@@ -38,7 +38,9 @@ func (v survey) failingWebhooks() (causes []cause) {
 			continue
 		}
 		c := cause{text: fmt.Sprintf("webhook %s: %s; pending events: %d", webhookTitle(&w), w.Problem, w.Pending)}
-		if w.Pending > 0 {
+		if w.Problem == adminapi.WebhookUnconfigured {
+			c.advice = advice("webhook %s: put its entry back, or discard its events with `sluice webhook skip %[1]s all`", w.Name)
+		} else if w.Pending > 0 {
 			c.advice = advice("webhook %s: check its receiver, and its entry on every node, with `sluice webhook test %[1]s`; delivery resumes automatically (docs/operate/runbook.md)", w.Name)
 		}
 		causes = append(causes, c)
