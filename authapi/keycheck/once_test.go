@@ -59,7 +59,7 @@ func TestKeyVerify_ARetryHoldsOnce(t *testing.T) {
 	}
 }
 
-func TestKeyVerify_HoldsWhenNoAnswerCanBeStored(t *testing.T) {
+func TestKeyVerify_RefusesAHoldWhoseAnswerCannotBeStored(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
 		apitest.UseLog(t, c)
@@ -73,11 +73,14 @@ func TestKeyVerify_HoldsWhenNoAnswerCanBeStored(t *testing.T) {
 	if _, err := e.Cluster.Propose(t.Context(), [16]byte{}, state.PruneEnded{MaxTenantBytes: 1}); err != nil {
 		t.Fatal(err)
 	}
-	for _, once := range []string{"stored", "not-stored", "stored"} {
-		e.Want(e.Send("POST", "/api/v1/keys/verify", service, object{"credential": key, "hold": 100}, "Idempotency-Key", once), 200, "")
+	hold := func(once string) apitest.Answer {
+		return e.Send("POST", "/api/v1/keys/verify", service, object{"credential": key, "hold": 100}, "Idempotency-Key", once)
 	}
-	if held := e.Statement(name).Held; held != 200 {
-		t.Errorf("%d are held, want 200", held)
+	e.Want(hold("stored"), 200, "")
+	e.Want(hold("not-stored"), 429, "too_many_idempotency_keys")
+	e.Want(hold("stored"), 200, "")
+	if held := e.Statement(name).Held; held != 100 {
+		t.Errorf("%d are held, want 100", held)
 	}
 }
 

@@ -119,6 +119,8 @@ var refusals = map[string]struct {
 		"the maximum number of members or memberships is reached; remove a member or leave an organization first"},
 	state.CodeKeyLimit:      {http.StatusConflict, "the organization has the maximum number of API keys; revoke some first"},
 	state.CodeIdentityTaken: {http.StatusConflict, "this identity belongs to another account"},
+	state.CodeTooManyKeys: {http.StatusTooManyRequests, "the account has used about 40,000 Idempotency-Keys within a day, and nothing was charged; " +
+		"retry later, or ask an operator to make the organization a seller"},
 	state.CodeStorageLimit: {http.StatusConflict, "the account, or the owner of this key, has stored as much as it may; " +
 		"ask the operator to make the organization a seller, or to raise auth.max_account_bytes"},
 	state.CodeChangeTooLarge: {http.StatusConflict,

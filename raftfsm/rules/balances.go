@@ -84,6 +84,9 @@ func changeHold(b *batch.Batch, c state.ChangeHold) (result state.Result) {
 	if result, taken := batch.Replayed(b, c.Claim); taken {
 		return result
 	}
+	if c.Claim != nil && b.Level() >= state.Level16 && !storage.MayClaim(b, c.Claim.OrganizationID) {
+		return batch.Refuse(state.CodeTooManyKeys) // without its claim, a retry would open a second hold
+	}
 	withQuotas(b, func(rules *quota.Rules) {
 		outcome, expiresAt := rules.ChangeHold(change, balanceRoom(b, org, false))
 		result = resultOf(outcome)

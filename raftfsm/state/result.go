@@ -27,6 +27,8 @@ const (
 	CodeOwnerLimit = "owner_limit"
 	// CodeStorageLimit means that the tenant, or the owner of the acting key, has stored as much as it may.
 	CodeStorageLimit = "storage_limit"
+	// CodeTooManyKeys means that the tenant has used up its daily budget for the Idempotency-Keys of holds and charges.
+	CodeTooManyKeys = "too_many_idempotency_keys"
 	// CodeNotASeller means that only a seller may make this change to an owner.
 	CodeNotASeller = "not_a_seller"
 	// CodeIdentityTaken means that the identity at a provider belongs to another user.
