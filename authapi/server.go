@@ -122,6 +122,7 @@ func (s *Server) Serve(ln net.Listener) error {
 	done := make(chan struct{})
 	defer close(done)
 	reviewer.Go(func() { s.review(done) })
+	reviewer.Go(func() { s.edge.WatchPauses(done) })
 	if err := s.http.Serve(ln); err != nil {
 		return fmt.Errorf("serve http: %w", err)
 	}

@@ -45,6 +45,10 @@ type Call struct {
 	wait  *waiting.Request
 	delay time.Duration
 
+	// delivery is reused with the call. It is nil in a call that spends nothing.
+	delivery    *delivery
+	billsAtOnce bool
+
 	described describedRequest
 	body      requestBody
 	response  response
@@ -102,7 +106,7 @@ func (c *Call) Watch(w cluster.Watcher) { c.watcher = w }
 
 var callPool = sync.Pool{New: func() any {
 	return &Call{
-		decision: new(policy.Decision), record: record{entry: new(requestlog.Entry)},
+		decision: new(policy.Decision), delivery: new(delivery), record: record{entry: new(requestlog.Entry)},
 		buf: buffers{headers: new(header.Request), scratch: make([]byte, 0, 256), stripe: uint8(callsMade.Add(1))},
 	}
 }}
@@ -150,12 +154,12 @@ func (c *Call) release() {
 
 // clear keeps only the buffers.
 func (c *Call) clear() {
-	decision, entry := c.decision, c.record.entry
+	decision, delivery, entry := c.decision, c.delivery, c.record.entry
 	headers, scratch, decoded, stripe := c.buf.headers, c.buf.scratch[:0], c.buf.decoded[:0], c.buf.stripe
 	decision.Reset()
 	entry.Reset()
 	*c = Call{}
-	c.decision, c.record.entry = decision, entry
+	c.decision, c.delivery, c.record.entry = decision, delivery, entry
 	c.buf.headers, c.buf.scratch, c.buf.decoded, c.buf.stripe = headers, scratch, decoded, stripe
 }
 

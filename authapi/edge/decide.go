@@ -15,6 +15,8 @@ type statedCost struct {
 	trust       policy.Trust // says which limits take units and hold
 	claimedAddr bool         // see policy.Request.Claimed
 	noWait      bool         // see policy.Request.NoWait
+	// undelivered is that of the service's call.
+	undelivered *policy.Undelivered
 }
 
 // addTo puts the stated cost into r.
@@ -32,6 +34,10 @@ func (c *Call) decide() *policy.Decision {
 		Proxied: c.to.kind == KindGateway, Serves: c.to.forApplication(), Denied: c.checkResults.denial != nil,
 	}
 	c.statedCost.addTo(&r)
+	r.Undelivered = c.statedCost.undelivered
+	if c.to.kind == KindCheck {
+		r.Undelivered = c.Undelivered()
+	}
 	if c.wait != nil {
 		r.MaxWait = max(c.wait.Left(), 1) // 0 would mean the whole wait
 	}

@@ -93,6 +93,7 @@ type Config struct {
 
 // Edge passes every request to a handler or a proxy. It is safe for concurrent use.
 type Edge struct {
+	pulse       pulse
 	cfg         Config
 	state       cluster.State
 	blocks      cluster.Blocks // nil if the state has none

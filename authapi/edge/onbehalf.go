@@ -69,7 +69,7 @@ func (q *Check) described(service *Call) *Call {
 	c.Client.Addr = cmp.Or(c.edge.acceptor.Untranslated(q.Client), service.Client.Addr)
 	c.to.kind, c.to.need, c.to.target = kindOnBehalf, q.Need, q.Need.Counted
 	c.checkResults.fingerprint = fingerprintOf(&q.Hash)
-	c.statedCost = statedCost{tag: q.Tag, claimedAddr: q.Client.IsValid() && !q.Trusted}
+	c.statedCost = statedCost{tag: q.Tag, claimedAddr: q.Client.IsValid() && !q.Trusted, undelivered: service.Undelivered()}
 	if !q.Trusted && service.Credential != nil {
 		c.statedCost.trust = service.Credential.Payer.Trust()
 	}
@@ -113,6 +113,7 @@ func (c *Call) OnBehalf(q *Check) (policy.Standing, error) {
 		err = c.awaitFor(q, err)
 	}
 	if !q.DryRun {
+		other.waiveIfLeft(c)
 		other.endCheck(c, err)
 	}
 	if p, refused := errors.AsType[*web.Problem](err); refused && !q.DryRun {

@@ -161,6 +161,7 @@ func (c *Call) finish() {
 		return // handle continues when the body arrives
 	}
 	c.HTTP.Response.Header.SetCanonical(web.HeaderRequestID, c.id.bytes())
+	c.waiveIfLeft(c)
 	c.end(c.HTTP.Response.StatusCode()) // before the limit headers, which show what is left after a refund
 	c.writeLimitHeaders()
 	if c.respondsForApplication() {
@@ -179,5 +180,6 @@ func (c *Call) finish() {
 		c.addRecord(now)
 	}
 	c.endSpan()
+	c.deliver()
 	c.release()
 }

@@ -24,6 +24,8 @@ type Admission struct {
 	kept   bool            // it outlives its Decision
 	// advances is set if an item has a running advance.
 	advances *runningAdvances
+	// undelivered is that of the Request.
+	undelivered *Undelivered
 
 	mu      sync.Mutex       // guards what follows, if the Admission is kept
 	items   []item           // in the order of the Decision's policies
@@ -77,6 +79,7 @@ type openRow struct {
 func (a *Admission) reset() {
 	a.limits = nil
 	a.lease = nil
+	a.undelivered = nil
 	a.items = a.items[:0]
 	a.charges = nil
 	a.units = 0
@@ -284,6 +287,8 @@ func (a *Admission) tellLimiter(i int) {
 		}
 	case it.paid == 0:
 		a.limits.Refund(a.charges[i : i+1])
+	case charge.Certain:
+		a.undelivered.Add(charge)
 	case it.paid != it.advance:
 		Settle(a.limits, charge, it.paid)
 	case it.balance, charge.Provisional, charge.Estimate:
@@ -396,7 +401,7 @@ func (d *Decision) Admission() *Admission {
 // admit hands what the enforced policies have taken to the Admission.
 func (d *Decision) admit() {
 	a := d.Admission()
-	a.limits = d.limits
+	a.limits, a.undelivered = d.limits, d.Undelivered
 	// A hold without a priced policy reports its settled cost as the units. The route's cost must not come on top.
 	settlementCountsUnits := d.Hold != nil && !d.priced
 	if d.sold && !d.Denied && !settlementCountsUnits {

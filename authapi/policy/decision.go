@@ -56,6 +56,8 @@ type Request struct {
 	Hold *Hold
 	// Trust determines which buckets take Stated and Hold.
 	Trust Trust
+	// Undelivered is set for a check. Its fixed prices wait there, and are billed when its response has left.
+	Undelivered *Undelivered
 }
 
 // Decision holds the charges and verdicts of one request. The layer's policy comes first, if it counts, then the enforced configured
@@ -156,6 +158,7 @@ func (d *Decision) add(p *Limit, charge limiter.Charge) {
 		d.windows++
 	}
 	charge.Cost = d.advance(p, &charge)
+	charge.Certain = d.Undelivered != nil && d.sold && d.Hold == nil && !charge.Quota.IsZero() && !p.isSlots()
 	if p.IsBalance() && d.readsAnswer(p) {
 		d.coverResponse(p, &charge)
 	}

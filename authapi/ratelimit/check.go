@@ -118,7 +118,7 @@ func (s *Service) answerChecks(c *edge.Call, buf *checkBuffers, list []check, si
 		buf.giveBack(s.limits, allowed)
 		return err
 	}
-	buf.settleBalances(s.limits, allowed)
+	buf.bill(s.limits, c.Undelivered(), allowed)
 	s.rememberChecks(c, list, slots)
 	recordChecks(c.Entry(), slots, buf.reader.atomic && !allowed)
 	now := c.Now.Unix()
@@ -203,10 +203,15 @@ func (r *checkBuffers) giveBack(limits policy.Limits, allowed bool) {
 	}
 }
 
-// settleBalances spends what the checks have taken of balances, which the limiter only holds until then.
-func (r *checkBuffers) settleBalances(limits policy.Limits, allowed bool) {
+// bill spends what the checks have taken of quotas and balances, which the limiter only holds until then. If later is not nil, that waits
+// until the response has left.
+func (r *checkBuffers) bill(limits policy.Limits, later *policy.Undelivered, allowed bool) {
 	for at := range r.n {
-		if c := &r.charges[at]; c.Rule.Algorithm == limiter.Balance && r.took(at, allowed) {
+		switch c := &r.charges[at]; {
+		case !c.Certain || !r.took(at, allowed):
+		case later != nil:
+			later.Add(c)
+		default:
 			policy.Settle(limits, c, c.Cost)
 		}
 	}
@@ -450,6 +455,7 @@ func (r *checkBuffers) charge(i int, slot *checkSlot) int {
 	r.n++
 	r.places[at] = i
 	r.charges[at] = slot.charge
+	r.charges[at].Certain = !slot.charge.Quota.IsZero()
 	r.verdicts[at] = limiter.Verdict{}
 	return at
 }

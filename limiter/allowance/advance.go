@@ -82,6 +82,16 @@ func (e *entry) addAdvance(of admission, units int64) {
 	e.countAdvances()
 }
 
+// countCertain adds units to e.certain if c is such a charge. They are negative when c is settled.
+func (e *entry) countCertain(c *rule.Charge, units int64) {
+	if c.Certain {
+		e.certain = max(e.certain+units, 0)
+	}
+}
+
+// uncertain returns what a balance's requests hold beyond their certain prices.
+func (e *entry) uncertain() int64 { return max(e.held-e.certain, 0) }
+
 // countAdvances brings e.advanced up to date, after a change of the advances or of the record.
 func (e *entry) countAdvances() {
 	e.advanced = 0

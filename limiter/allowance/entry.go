@@ -42,6 +42,8 @@ type entry struct {
 	// advances are those of a quota's running requests. advanced is the sum of those that the allowance must cover.
 	advances []advance
 	advanced int64
+	// certain is the part of a quota's advances, or of a balance's held, that charges with Certain hold.
+	certain int64
 	// carry is what was charged while no allowance could take it. It is in the file record too, and waits for the next allowance.
 	// carryAtItem was the carry when the last item was built.
 	carry, carryAtItem int64
@@ -373,7 +375,9 @@ func (n *Node) view(e *entry, limit, nowMillis int64) quota.Tally {
 	// These units were served without an allowance. They are added after Roll, so that no ended part pays for them.
 	w.Owed += e.carry + n.unbooked(e, w.Part, n.leaderless())
 	advances, _ := e.advancesIn(w.Part)
-	w.Held += advances
+	certain := min(e.certain, advances)
+	w.Held += advances - certain
+	w.Owed += certain
 	return w
 }
 

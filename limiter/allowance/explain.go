@@ -55,6 +55,9 @@ func (n *Node) explainEntry(t rule.Instant, e *entry, v *quota.View) {
 	if !quota.Windowless(e.id) {
 		v.Held, _ = e.advancesIn(n.presentPart(e, t.Millis))
 	}
+	certain := min(e.certain, v.Held)
+	v.Held -= certain
+	v.Carry += certain
 	for _, r := range e.refunds {
 		v.Refunds = append(v.Refunds, r.units())
 	}

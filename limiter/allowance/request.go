@@ -374,6 +374,7 @@ func (n *Node) finish(t rule.Instant, r *Request, cost int64) (committed bool) {
 	n.refresh(t, sh, e) // after Reload, the record may have been reset
 	if cost > 0 && quota.Windowless(e.id) {
 		if ok := n.keepHold(t, sh, e, r); ok {
+			e.countCertain(&r.Charge, cost)
 			return true
 		}
 		n.refuse(t, r, rule.Undecided, rule.ReasonDraw, 0)
@@ -385,7 +386,8 @@ func (n *Node) finish(t rule.Instant, r *Request, cost int64) (committed bool) {
 	}
 	if cost > 0 {
 		n.noteAdmission(t, sh, e, &r.Charge)
-		if r.Charge.Estimate && n.holdsAdvances() {
+		if (r.Charge.Estimate || r.Charge.Certain) && n.holdsAdvances() {
+			e.countCertain(&r.Charge, cost)
 			n.holdAdvance(t, sh, e, &r.Charge)
 			return true
 		}
@@ -451,6 +453,9 @@ func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome,
 	e, outcome, reason := n.obtain(t, sh, c)
 	if e == nil {
 		return outcome, reason
+	}
+	if ticket.Charged != 0 {
+		e.countCertain(c, -c.Cost)
 	}
 	if quota.Windowless(e.id) {
 		n.settleWindowless(t, sh, e, c, cost)

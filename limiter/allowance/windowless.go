@@ -67,7 +67,8 @@ func (n *Node) usable(t rule.Instant, e *entry, limit, nowMillis int64) bool {
 // windowlessView is view for a balance or slots. Their only part is 0.
 func (e *entry) windowlessView(book *quota.Book) quota.Tally {
 	w := e.record.TallyWithout(e.mine.Holder, e.id, book)
-	w.Allow(0, e.held)
+	w.Allow(0, e.uncertain())
+	w.Book(0, e.held-e.uncertain())
 	// The costs of an earlier era may go to a grant that has ended. Taking them from the open grants could refuse a
 	// request that those grants cover.
 	if e.mine.Era == e.record.Era() {
@@ -117,7 +118,7 @@ func (e *entry) tooLittle(book *quota.Book, w *quota.Tally, limit int64) rule.Ve
 	if quota.IsSlots(e.id) {
 		return rule.Verdict{Outcome: rule.Refused, Reason: rule.ReasonInFlight, Limit: limit, RetryAfter: 1}
 	}
-	v := rule.Verdict{Outcome: rule.Refused, Reason: rule.ReasonBalance, Remaining: max(limit-w.Used()-w.Held-e.held, 0)}
+	v := rule.Verdict{Outcome: rule.Refused, Reason: rule.ReasonBalance, Remaining: max(limit-w.Used()-w.Held-e.uncertain(), 0)}
 	b := e.record.Balance
 	if b == nil {
 		return v
@@ -143,7 +144,7 @@ func (e *entry) peekWindowless(t rule.Instant, book *quota.Book, c *rule.Charge)
 	if w.Used()+cmp.Or(c.Least, c.Cost) > limit {
 		return e.tooLittle(book, &w, limit)
 	}
-	return rule.Verdict{Outcome: rule.Admitted, Limit: c.Rule.Limit, Remaining: max(limit-w.Used()-w.Held-e.held, 0)}
+	return rule.Verdict{Outcome: rule.Admitted, Limit: c.Rule.Limit, Remaining: max(limit-w.Used()-w.Held-e.uncertain(), 0)}
 }
 
 // keepHold commits a request for a balance or slots, whose units stay held. It reports false if the slots have ended while the request

@@ -115,6 +115,10 @@ type conn struct {
 	// client is the address that the PROXY header names; nil for the peer's.
 	client atomic.Pointer[net.TCPAddr]
 
+	// cork.mu guards the next two fields; see AfterWrite.
+	watchers    []WriteWatcher
+	writesEnded bool
+
 	cork             cork
 	shared           atomic.Pointer[Shared] // nil unless the connection speaks HTTP/2
 	reading, writing deadline
@@ -201,6 +205,7 @@ func (c *conn) write(p []byte) (int, error) {
 			c.writing.progressed()
 		}
 	}
+	c.tellWatchers(err == nil)
 	return n, err
 }
 
@@ -314,6 +319,7 @@ func (c *conn) Close() error {
 	}
 	ad.mu.Unlock()
 	err := c.Conn.Close()
+	c.endWrites()
 	ad.open.Add(-1)
 	<-ad.slots
 	return err

@@ -52,7 +52,7 @@ func (s *Store) Do(c *edge.Call, log *cluster.Client, body []byte, handle func()
 		endClaim(log, claim)
 		return err
 	case cluster.RefusedWith(err, state.CodeStorageLimit):
-		return handle()
+		return &state.Refusal{Code: state.CodeTooManyKeys} // without its claim, a retry would count again
 	case err != nil:
 		return err
 	case res.Replay != nil:

@@ -125,6 +125,7 @@ func (s *Store) begin(c *edge.Call, readBody func() ([]byte, error)) (Once, erro
 		return o, errIdempotencyInFlight
 	}
 	o.Active = true
+	c.BillAtOnce()
 	return o, nil
 }
 

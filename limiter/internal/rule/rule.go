@@ -50,6 +50,9 @@ type Charge struct {
 	Provisional bool
 	// Estimate promises the same, and means that Cost is only an advance. A quota holds it, and spends only what Settle states.
 	Estimate bool
+	// Certain promises the same, and means that Settle will state Cost, unless the response cannot be delivered. A quota or a balance
+	// holds the units, so a crash leaves them unbilled. But it decides and reports as if they were spent.
+	Certain bool
 	// ResumeIfLost lets a rate's lost shares be spent once more, even on a node that otherwise refuses in doubt.
 	ResumeIfLost bool
 	// Terms are optional, and matter only for a quota.
