@@ -43,6 +43,8 @@ type Config struct {
 	// CallDebit calls [Limiter.ApplyDebit] on another node, at most once, and waits briefly for the result. If it is nil, a node in
 	// doubt spends only its own part of the missing shares.
 	CallDebit func(node string, d Debit) (Receipt, error)
+	// CallReturn is the same for [Limiter.ApplyReturn]. If it is nil, a node gives back only what it has spent itself.
+	CallReturn func(node string, r Return) (Returned, error)
 	// Pledges turns on pledges for calendar weeks, months and years. The node then announces in the cluster's log how much it
 	// will spend at most. If its machine is lost, the rest of its share can still be used. The caller must commit the results of
 	// [Limiter.NextPledges] to the log. The setting must be the same on all nodes and at every start.

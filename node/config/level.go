@@ -25,6 +25,7 @@ const (
 	byChoiceLevel         = state.Level8  // "host", "header:NAME" or "path:NAME" in by
 	relativePathLevel     = state.Level10 // a path that starts at the configuration's directory
 	byClaimLevel          = state.Level11 // "header:X-Auth-…" in by
+	checkPlansLevel       = state.Level16 // plan_limits in a policy for checks
 )
 
 // Level returns the cluster's level from which every member can read the document. Only the sections that the document sets count:
@@ -77,6 +78,9 @@ func (c *Config) limitValuesLevel() uint64 {
 		}
 		if slices.ContainsFunc(p.By, func(d string) bool { return route.Choice(d).Reserved() }) {
 			level = max(level, byClaimLevel)
+		}
+		if slices.Contains(p.By, string(authapi.ByCheck)) && len(p.PlanLimits) > 0 {
+			level = max(level, checkPlansLevel)
 		}
 		if p.windowless() {
 			level = max(level, windowlessLevel)

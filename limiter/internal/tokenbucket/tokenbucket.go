@@ -123,13 +123,19 @@ func (bs *Buckets) Refund(sh *table.Shard, b *table.Bucket, c *rule.Charge) bool
 	if x <= 0 {
 		return false
 	}
+	bs.putBack(sh, b, x)
+	return true
+}
+
+// putBack adds milliunits that b lacks.
+func (bs *Buckets) putBack(sh *table.Shard, b *table.Bucket, milliunits int64) {
+	tk := b.Tokens
 	capacity := tk.Content + tk.Missing
-	tk.Content += x
+	tk.Content += milliunits
 	applyCap(tk, capacity)
 	markInexact(tk, tk.Limit, b.Span.Nanos())
 	clearIfFull(tk)
 	markDirty(sh, b)
-	return true
 }
 
 // Report fills in the verdict's remaining units, reset time and retry delay. It returns the reason for not admitting c, or 0 if c

@@ -19,15 +19,20 @@ const (
 
 // CallDebit implements [limiter.Config.CallDebit].
 func (s *Service) CallDebit(node string, d limiter.Debit) (limiter.Receipt, error) {
+	return callBriefly[limiter.Receipt](s, node, pathDebit, d)
+}
+
+// callBriefly calls a peer on behalf of a client's request.
+func callBriefly[Result any](s *Service, node, path string, request any) (result Result, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), debitTimeout)
 	defer cancel()
 	select {
 	case s.debits <- struct{}{}:
 		defer func() { <-s.debits }()
 	case <-ctx.Done():
-		return limiter.Receipt{}, ctx.Err()
+		return result, ctx.Err()
 	}
-	return peer.Call[limiter.Receipt](ctx, s.c.Network.Client(), node, pathDebit, d, peer.MaxSmallBody)
+	return peer.Call[Result](ctx, s.c.Network.Client(), node, path, request, peer.MaxSmallBody)
 }
 
 func (s *Service) serveDebit(_ context.Context, _ string, d limiter.Debit) (limiter.Receipt, error) {

@@ -58,7 +58,7 @@ type Service struct {
 
 	degraded atomic.Pointer[string] // what Watch has last found lost
 	stranded atomic.Bool            // see Stranded
-	debits   chan struct{}          // has an element for each CallDebit under way
+	debits   chan struct{}          // has an element for each callBriefly under way
 }
 
 // New returns a Service. Call Register, Watch and KeepRestoring next.
@@ -80,6 +80,7 @@ type report struct {
 func (s *Service) Register(server *peer.Server) {
 	peer.Handle(server, pathRates, peer.Members, peer.MaxSmallBody, s.serveReport)
 	peer.Handle(server, pathDebit, peer.Members, peer.MaxSmallBody, s.serveDebit)
+	peer.Handle(server, pathReturn, peer.Members, peer.MaxSmallBody, s.serveReturn)
 }
 
 func (s *Service) serveReport(context.Context, string, struct{}) (report, error) {
