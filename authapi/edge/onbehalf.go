@@ -31,7 +31,7 @@ type Check struct {
 	Tag        string            // for usage reports
 	DryRun     bool
 	Trusted    bool // the service speaks for all organizations
-	NoWait     bool // OnBehalf returns policy.ErrWouldWait rather than wait for a quota's units
+	NoWait     bool // OnBehalf returns policy.ErrWouldWait rather than wait for units
 
 	// ClientIsProxy means that the service has received the request from a proxy that it does not trust, or that names no client.
 	// Client is then the proxy's address. Only allowed_networks refuse it.
@@ -125,6 +125,7 @@ func (c *Call) OnBehalf(q *Check) (policy.Standing, error) {
 	standing := other.decision.Standing(other.Now.Unix())
 	if q.notSought && errors.Is(err, policy.ErrRefused) {
 		standing.RetryAfter = max(standing.RetryAfter, 1) // the window may have ended since the look-up
+		standing.RetryMillis = max(standing.RetryMillis, 1)
 	}
 	return standing, err
 }

@@ -148,6 +148,10 @@ func (w problemWriter) write(p *web.Problem, unfunded bool) {
 		w.writeHTML(p)
 		return
 	}
+	if waits { // these limits know only whole seconds
+		p = new(*p)
+		p.RetryAfterMS = 1000 * p.RetryAfter
+	}
 	body := p.Encode()
 	if w.openAI {
 		body = withOpenAIError(body, p)
@@ -188,6 +192,7 @@ func (w problemWriter) writeRefused(d *policy.Decision) {
 	b = append(b, '"')
 	if wait > 0 {
 		b = strconv.AppendInt(append(b, `,"retry_after":`...), wait, 10)
+		b = strconv.AppendInt(append(b, `,"retry_after_ms":`...), d.RetryMillis(wait), 10)
 	}
 	b = append(append(b, `,"exceeded":"`...), d.Exceeded()...)
 	b = append(b, `","violated-policies":[`...)

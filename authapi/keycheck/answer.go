@@ -11,7 +11,12 @@ import (
 	"sluice/limiter/quota"
 )
 
-const codeValid = "valid"
+const (
+	codeValid = "valid"
+	// Only a gathered check gets these codes. It has spent nothing, and its client sends it again.
+	codeSendToWait = "send_to_wait" // in a batch that may wait
+	codeSendAlone  = "send_alone"   // to learn its error
+)
 
 // verdict is what became of a check.
 type verdict struct {
@@ -24,15 +29,18 @@ type verdict struct {
 
 // append appends the JSON of the check's Answer.
 func (v *verdict) append(b []byte, q *check) []byte {
+	if v.code == codeSendToWait || v.code == codeSendAlone {
+		return append(appendText(append(b, `{"code":`...), v.code), '}')
+	}
 	b = strconv.AppendBool(append(b, `{"valid":`...), v.code == codeValid)
 	b = appendText(append(b, `,"code":`...), v.code)
-	b = appendText(append(b, `,"detail":`...), v.detail)
-	b = appendText(append(b, `,"reason":`...), v.reason)
+	b = q.appendField(b, `,"detail":`, v.detail)
+	b = q.appendField(b, `,"reason":`, v.reason)
 	b = v.appendIdentity(b, q)
 	b = appendList(append(b, `,"violated_policies":`...), v.standing.Violated[:])
-	b = appendText(append(b, `,"exceeded":`...), v.standing.Exceeded)
+	b = q.appendField(b, `,"exceeded":`, v.standing.Exceeded)
 	b = v.appendBalances(append(b, `,"balances":`...))
-	b = appendText(append(b, `,"hold_id":`...), v.holdID)
+	b = q.appendField(b, `,"hold_id":`, v.holdID)
 	if v.standing.ResetAt == 0 {
 		return append(b, `,"rate_limit":null}`...)
 	}
@@ -41,6 +49,7 @@ func (v *verdict) append(b []byte, q *check) []byte {
 	b = strconv.AppendInt(append(b, `,"remaining_requests":`...), v.standing.Requests, 10)
 	b = appendTime(append(b, `,"reset_at":`...), v.standing.ResetAt*1000)
 	b = strconv.AppendInt(append(b, `,"retry_after":`...), v.standing.RetryAfter, 10)
+	b = strconv.AppendInt(append(b, `,"retry_after_ms":`...), v.standing.RetryMillis, 10)
 	return append(b, "}}"...)
 }
 
@@ -71,15 +80,15 @@ func (v *verdict) appendIdentity(b []byte, q *check) []byte {
 	if t := p.Foreign; t != nil { // organization_id always means one of this cluster's, as in introspection
 		issuer, user = t.Issuer, t.Subject
 	}
-	b = appendText(append(b, `,"method":`...), string(p.Method))
-	b = appendText(append(b, `,"issuer":`...), issuer)
-	b = appendText(append(b, `,"key_id":`...), p.KeyID)
-	b = appendText(append(b, `,"user_id":`...), user)
-	b = appendText(append(b, `,"organization_id":`...), p.OrganizationID)
-	b = appendText(append(b, `,"role":`...), role)
-	b = appendText(append(b, `,"owner":`...), p.CountedOwner())
-	b = appendText(append(b, `,"environment":`...), p.Environment)
-	b = appendText(append(b, `,"plan":`...), plan)
+	b = q.appendField(b, `,"method":`, string(p.Method))
+	b = q.appendField(b, `,"issuer":`, issuer)
+	b = q.appendField(b, `,"key_id":`, p.KeyID)
+	b = q.appendField(b, `,"user_id":`, user)
+	b = q.appendField(b, `,"organization_id":`, p.OrganizationID)
+	b = q.appendField(b, `,"role":`, role)
+	b = q.appendField(b, `,"owner":`, p.CountedOwner())
+	b = q.appendField(b, `,"environment":`, p.Environment)
+	b = q.appendField(b, `,"plan":`, plan)
 	if b = append(append(b, `,"metadata":`...), v.metadata...); v.metadata == nil {
 		b = append(b, "{}"...)
 	}
@@ -93,6 +102,14 @@ func (v *verdict) appendIdentity(b []byte, q *check) []byte {
 		return append(b, "null"...)
 	}
 	return appendTime(b, p.ExpiresAt)
+}
+
+// appendField appends a field whose value is a text or null. name has the punctuation around it.
+func (q *check) appendField(b []byte, name, text string) []byte {
+	if text == "" && q.omitsNulls {
+		return b
+	}
+	return appendText(append(b, name...), text)
 }
 
 // appendList appends a JSON array of the texts that are not empty.

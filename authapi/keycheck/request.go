@@ -59,6 +59,9 @@ func (r *Request) sent() sent {
 
 // exchange is the memory of one call.
 type exchange struct {
+	// gathered and mayWait are as from [edge.Call.Gathered], in a batch.
+	gathered, mayWait bool
+
 	web.Scanner
 	checks        []check
 	streamed, out []byte

@@ -79,6 +79,8 @@ type RateLimit struct {
 	Remaining  int64  `json:"remaining"`
 	ResetAt    string `json:"reset_at"`
 	RetryAfter int64  `json:"retry_after"` // seconds
+	// RetryAfterMS is the same wait in milliseconds.
+	RetryAfterMS int64 `json:"retry_after_ms"`
 	// RemainingRequests is how many more such requests the limit admits.
 	RemainingRequests int64 `json:"remaining_requests"`
 }
@@ -90,6 +92,8 @@ type check struct {
 	key     credential.Buffer // holds the Credential of a cached API key
 	verdict verdict           // set only in a batch
 	opened  string            // the ID of the hold that an earlier attempt has opened; the check is then a dry run
+	// omitsNulls is for the client in Go, which reads a missing field like null, and a third faster.
+	omitsNulls bool
 }
 
 // prepare fills q from what was sent, and returns the mistakes in that.
@@ -232,13 +236,22 @@ func (s *Service) handleVerifyMany(c *edge.Call) error {
 	if err := x.read(c, true); err != nil {
 		return err
 	}
+	x.gathered, x.mayWait = c.Gathered()
+	omitsNulls := x.gathered && string(c.HTTP.Request.Header.Peek("Prefer")) == "omit-values=nulls"
 	var missed []int
 	for i := range x.checks {
-		if wrong := x.checks[i].prepare(c, s.seesAll(c)); wrong != nil {
+		q := &x.checks[i]
+		q.verdict, q.omitsNulls = verdict{}, omitsNulls
+		switch wrong := q.prepare(c, s.seesAll(c)); {
+		case x.gathered && (wrong != nil || q.Hold > 0):
+			q.verdict.code = codeSendAlone
+		case wrong != nil:
 			return web.Invalid(fmt.Sprintf("checks[%d].%s", i, wrong[0].Field), wrong[0].Detail)
-		}
-		if !s.remembered(c, &x.checks[i]) {
+		case s.remembered(c, q):
+		case x.mayWait:
 			missed = append(missed, i)
+		case !s.lookUpHere(c, q):
+			q.verdict.code = codeSendToWait
 		}
 	}
 	if missed != nil {
@@ -248,7 +261,7 @@ func (s *Service) handleVerifyMany(c *edge.Call) error {
 }
 
 func (s *Service) answerMany(c *edge.Call, x *exchange) (anyValid bool, err error) {
-	s.decideAll(c, x.checks)
+	s.decideAll(c, x)
 	before := `{"checks":[`
 	for i := range x.checks {
 		q := &x.checks[i]
@@ -260,19 +273,24 @@ func (s *Service) answerMany(c *edge.Call, x *exchange) (anyValid bool, err erro
 	return anyValid, nil
 }
 
-// decideAll sets the verdicts of a batch in order. Checks that must wait for a quota's units come last and wait together, so that
-// one commit serves them all.
-func (s *Service) decideAll(c *edge.Call, checks []check) {
+// decideAll sets the verdicts of a batch in order. Checks that must wait for units come last and wait together, so that one commit serves
+// them all.
+func (s *Service) decideAll(c *edge.Call, x *exchange) {
+	checks := x.checks
 	var waiting []int
 	for i := range checks {
-		if s.setVerdict(c, &checks[i], true) {
+		switch q := &checks[i]; {
+		case q.verdict.code != "", !s.setVerdict(c, x, q, true):
+		case x.mayWait:
 			waiting = append(waiting, i)
+		default:
+			q.verdict.code = codeSendToWait
 		}
 	}
 	if waiting == nil {
 		return
 	}
-	cluster.Concurrently(waiting, func(i int) { s.setVerdict(c, &checks[i], false) })
+	cluster.Concurrently(waiting, func(i int) { s.setVerdict(c, x, &checks[i], false) })
 	cluster.BestFirst(waiting,
 		func(i, j int) bool {
 			a, b := &checks[i], &checks[j]
@@ -290,14 +308,16 @@ func (s *Service) decideAll(c *edge.Call, checks []check) {
 		func(i, j int) { checks[i].verdict, checks[j].verdict = checks[j].verdict, checks[i].verdict })
 }
 
-// setVerdict decides one check of a batch. If noWait is true and a quota would make the check wait, it only reports that.
-func (s *Service) setVerdict(c *edge.Call, q *check, noWait bool) (wouldWait bool) {
+// setVerdict decides one check of a batch. If noWait is true and the check would wait, it only reports that.
+func (s *Service) setVerdict(c *edge.Call, x *exchange, q *check, noWait bool) (wouldWait bool) {
 	var err error
 	q.NoWait = noWait
 	if q.verdict, err = s.decide(c, q); errors.Is(err, policy.ErrWouldWait) {
 		return true
 	}
-	if err != nil { // the others have spent, so the call as a whole must not fail
+	if err != nil && x.gathered {
+		q.verdict.code = codeSendAlone
+	} else if err != nil { // the others have spent, so the call as a whole must not fail
 		p, listed := web.ProblemOf(err)
 		if !listed {
 			s.Logger.Error("verification failed", "error", err, c.LogIDs())
@@ -314,6 +334,17 @@ func (s *Service) remembered(c *edge.Call, q *check) bool {
 
 func (s *Service) seesAll(c *edge.Call) bool {
 	return c.Principal.Owner == "" && slices.Contains(s.Auth.Introspectors, c.Principal.OrganizationID)
+}
+
+// lookUpHere is lookUp if this node's own state settles the question, and reports whether it does.
+func (s *Service) lookUpHere(c *edge.Call, q *check) bool {
+	cred, err := s.Credentials.Lookup(q.Settings, q.raw, q.Hash, false, c.Now)
+	if err != nil {
+		return false
+	}
+	q.Credential = cred
+	s.Credentials.Remember(cred, c.Now)
+	return true
 }
 
 // lookUp sets the credential of a check, or its failure. It changes nothing in c.
@@ -390,7 +421,7 @@ func (s *Service) decide(c *edge.Call, q *check) (v verdict, err error) {
 	}
 	standing, err := c.OnBehalf(&q.Check)
 	if q.opened != "" && q.Credential != nil && overLimit(err) { // the limits have admitted the earlier attempt, and that counts
-		standing.Exceeded, standing.RetryAfter, err = "", 0, nil
+		standing.Exceeded, standing.RetryAfter, standing.RetryMillis, err = "", 0, 0, nil
 		clear(standing.Violated[:])
 	}
 	switch bad, refused := errors.AsType[*web.Problem](err); {

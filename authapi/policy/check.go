@@ -93,8 +93,8 @@ func (p *Policy) planLimitsProblem(plans map[string]limiter.Rule) string {
 		_, known := plans[plan]
 		limit := p.PlanLimits[plan]
 		switch {
-		case !p.countsByAccount():
-			return "needs a policy by key, owner, user or organization, because only those have a plan"
+		case !p.countsByAccount() && !p.countsBy(ByCheck):
+			return "needs a policy by key, owner, user, organization or check, because only those have a plan"
 		case !known && plan != PlanNone:
 			return fmt.Sprintf("%.80q is not a plan: add it to [plans]", plan)
 		case !emptyOrHas(p.Plans, plan):

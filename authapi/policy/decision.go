@@ -28,7 +28,7 @@ type Request struct {
 	// Claimed means that the payer's organization has supplied the address, which is not verified. A policy by address then has a separate
 	// bucket for it. Otherwise any caller could use up the limit of any address.
 	Claimed bool
-	// NoWait makes Take return ErrWouldWait if the request has a quota and would have to wait.
+	// NoWait makes Take return ErrWouldWait if the request would have to wait.
 	NoWait bool
 	// MaxWait shortens the wait for the units of a quota, unless it is 0.
 	MaxWait time.Duration
@@ -418,8 +418,7 @@ func (d *Decision) take(settings InForce) (limiter.Outcome, error) {
 			charges[i].MaxWaitMillis = uint16(min(d.MaxWait.Milliseconds()+1, math.MaxUint16))
 		}
 	}
-	isQuota := func(c limiter.Charge) bool { return !c.Quota.IsZero() }
-	if d.NoWait && slices.ContainsFunc(charges, isQuota) {
+	if d.NoWait {
 		outcome, wouldWait := d.limits.TryTake(charges, verdicts)
 		if wouldWait {
 			return 0, ErrWouldWait

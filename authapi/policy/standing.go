@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -11,6 +12,7 @@ type Standing struct {
 	Requests         int64  // see [RemainingRequests]
 	ResetAt          int64  // Unix seconds
 	RetryAfter       int64  // seconds; 0 unless the request is refused and a wait helps
+	RetryMillis      int64  // the same in milliseconds
 	Trouble          string // see [Decision.Trouble]
 	// Exceeded and Violated are empty unless the request is refused. Violated begins with the policies that refuse it.
 	Exceeded string
@@ -37,6 +39,7 @@ func (d *Decision) Standing(now int64) (s Standing) {
 	s.Requests = RemainingRequests(d.candidate(tightest))
 	if d.verdicts[tightest].Outcome == limiter.Refused {
 		s.RetryAfter = d.RetryAfter()
+		s.RetryMillis = d.RetryMillis(s.RetryAfter)
 		s.Trouble = d.Trouble()
 		s.Exceeded = d.Exceeded()
 	}
@@ -51,13 +54,31 @@ func (d *Decision) Standing(now int64) (s Standing) {
 			continue
 		}
 		if i >= d.windows { // the tightest policy is never a balance or slots
-			s.RetryAfter = v.RetryAfter
+			s.RetryAfter, s.RetryMillis = v.RetryAfter, 1000*v.RetryAfter
 			s.Exceeded = d.Exceeded()
 		}
 		s.Violated[violated] = p.Name
 		violated++
 	}
 	return s
+}
+
+// RetryMillis returns the wait of a refusal in milliseconds, at a time in Unix milliseconds. seconds is that wait, rounded up.
+func RetryMillis(v *limiter.Verdict, seconds, now int64) int64 {
+	if v.ResetAtMillis == 0 || seconds == 0 {
+		return 1000 * seconds
+	}
+	return min(max(v.ResetAtMillis-now, 1000*(seconds-1)+1), 1000*seconds)
+}
+
+// RetryMillis returns the result of [Decision.RetryAfter] in milliseconds.
+func (d *Decision) RetryMillis(seconds int64) (wait int64) {
+	for i := range d.n {
+		if v := &d.verdicts[i]; v.Outcome == limiter.Refused {
+			wait = max(wait, RetryMillis(v, seconds, d.Now))
+		}
+	}
+	return cmp.Or(wait, 1000*seconds)
 }
 
 // RemainingRequests returns the figure by which [Candidate.Tighter] compares limits, so that a service can compare the results of

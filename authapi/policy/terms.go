@@ -108,10 +108,19 @@ func (t *terms) source(p *Limit, now int64) string {
 	return ""
 }
 
-// ofOwner reports whether each bucket of p counts the keys of at most one owner. Only then do an owner's terms change its limit.
+// RuleFor returns the rule that a policy has for an account.
+func (set *Set) RuleFor(p *Limit, a Account) limiter.Rule {
+	t, now := set.termsOf(a), a.Now.UnixMilli()
+	if limit, source := t.override(p, now); source != "" {
+		return withLimit(p.Rule, limit)
+	}
+	return cmp.Or(p.byPlan[t.planFor(p)], p).Rule
+}
+
+// ofOwner reports whether each bucket of p counts the keys or checks of at most one owner. Only then do an owner's terms change its limit.
 // The owner's billing day applies to fewer policies; see [Set.OwnerCalendars].
 func (p *Limit) ofOwner() bool {
-	return slices.Contains(p.by, ByOwner) || slices.Contains(p.by, ByKey) || p.Name == policyAPIKey
+	return slices.Contains(p.by, ByOwner) || slices.Contains(p.by, ByKey) || slices.Contains(p.by, ByCheck) || p.Name == policyAPIKey
 }
 
 // ofOrganization reports whether each bucket of p belongs to one organization.
@@ -164,7 +173,7 @@ func (set *Set) CheckOverride(policy string, limit int64, ofOwner bool) (problem
 	case p.IsBalance():
 		return "must name a policy with a limit, and " + policy + " is a balance: add a grant instead"
 	case ofOwner && !p.ofOwner():
-		return "must name a policy by owner or key, and " + policy + " is not one"
+		return "must name a policy by owner, key or check, and " + policy + " is not one"
 	case !p.ofOrganization():
 		return "must name a policy by organization, owner or key, and " + policy + " is not one"
 	case limit > 0 && Never(withLimit(p.Rule, limit), p.advance):

@@ -2,6 +2,7 @@ package ratelimit
 
 import (
 	"cmp"
+	"errors"
 	"net/http"
 	"strconv"
 	"sync"
@@ -32,6 +33,10 @@ type checkBuffers struct {
 	outer   check
 	checks  [maxChecks]check
 	slots   [maxChecks]checkSlot
+	kinds   [maxChecks]kind
+	figures [maxChecks * figuresPerCheck * 8]byte
+	// gathered and mayWait are as from [edge.Call.Gathered].
+	gathered, mayWait bool
 	// The n checks that spend, in order. places holds their indexes in checks.
 	n        int
 	places   [maxChecks]int
@@ -47,10 +52,11 @@ type checkSlot struct {
 	cost    int64 // 0: only looked at
 	after   bool  // the cost has been incurred, and is not 0
 	verdict limiter.Verdict
+	again   int64 // sendToWait or sendAlone if a gathered check is left undecided, and otherwise 0
 }
 
 // maxKeptBuffer is the largest buffer that a pooled checkBuffers keeps, in bytes.
-const maxKeptBuffer = 16 << 10
+const maxKeptBuffer = 32 << 10
 
 var checkBufferPool = sync.Pool{New: func() any { return new(checkBuffers) }}
 
@@ -76,28 +82,43 @@ func (s *Service) handleChecks(c *edge.Call) error { return s.decideBody(c, true
 func (s *Service) decideBody(c *edge.Call, batch bool) error {
 	buf := checkBufferPool.Get().(*checkBuffers)
 	defer buf.release()
-	body, err := c.ReadBody(buf.body[:0])
+	body, err := buf.read(c, batch)
 	if err != nil {
 		return err
-	}
-	if c.HTTP.Request.BodyStream() != nil {
-		buf.body = body // which may have grown
-	}
-	if err := c.CheckBodyHeaders(); err != nil {
-		return err
-	}
-	buf.reader.list = buf.checks[:]
-	if bad := buf.reader.read(body, &buf.outer); bad != nil {
-		return bad
 	}
 	list, single, err := buf.asked(batch)
 	if err != nil {
 		return err
 	}
+	if buf.gathered && (buf.reader.atomic || chargesAfter(list)) {
+		return web.Invalid("checks", "must be independent and repeatable in a gathered batch")
+	}
 	if chargesAfter(list) {
 		return s.cfg.Idempotency.Do(c, s.cluster, body, func() error { return s.answerChecks(c, buf, list, single) })
 	}
 	return s.answerChecks(c, buf, list, single)
+}
+
+// read reads the body of a call, and returns it. Only a batch can be gathered.
+func (r *checkBuffers) read(c *edge.Call, batch bool) (body []byte, err error) {
+	if body, err = c.ReadBody(r.body[:0]); err != nil {
+		return nil, err
+	}
+	if c.HTTP.Request.BodyStream() != nil {
+		r.body = body // which may have grown
+	}
+	if err := c.CheckBodyHeaders(); err != nil {
+		return nil, err
+	}
+	r.gathered, r.mayWait = false, true
+	if batch {
+		r.gathered, r.mayWait = c.Gathered()
+	}
+	r.reader.list, r.reader.lenient = r.checks[:], r.gathered
+	if bad := r.reader.read(body, &r.outer); bad != nil {
+		return nil, bad
+	}
+	return body, nil
 }
 
 // answerChecks decides checks that have been read, and writes the answer.
@@ -121,11 +142,16 @@ func (s *Service) answerChecks(c *edge.Call, buf *checkBuffers, list []check, si
 	buf.bill(s.limits, c.Undelivered(), allowed)
 	s.rememberChecks(c, list, slots)
 	recordChecks(c.Entry(), slots, buf.reader.atomic && !allowed)
-	now := c.Now.Unix()
-	out := buf.out[:0]
-	if single {
+	now, out := c.Now, buf.out[:0]
+	if !allowed {
+		now = s.clock() // the checks may have waited
+	}
+	switch {
+	case single:
 		out = slots[0].append(out, now)
-	} else {
+	case buf.gathered:
+		out = buf.appendGathered(out, slots, now)
+	default:
 		out = append(out, `{"allowed":`...)
 		out = strconv.AppendBool(out, allowed && covered)
 		out = append(out, `,"checks":[`...)
@@ -139,40 +165,35 @@ func (s *Service) answerChecks(c *edge.Call, buf *checkBuffers, list []check, si
 	}
 	buf.out = out
 	c.WriteBody(http.StatusOK, out)
+	if buf.gathered {
+		c.HTTP.SetContentType("application/octet-stream")
+	}
 	return nil
 }
 
 // decideChecks decides all checks by what is live in set, together or each by itself. On an error nothing stays spent.
 func (s *Service) decideChecks(c *edge.Call, set *policy.Set, buf *checkBuffers, list []check, slots []checkSlot, single bool) (allowed bool, err error) {
 	var fields []web.FieldError
+	var failure error
 	for i := range list {
 		at := i
 		if single {
 			at = -1
 		}
-		fields = resolveCheck(set, &list[i], &slots[i], at, fields)
-		if list[i].byCalendar() && s.state.Level() < policy.CalendarLevel {
-			fields = append(fields, web.FieldError{Field: checkPath(at, fieldPeriod.name()), Detail: policy.CalendarTooEarly})
-		}
-		if slots[i].after && buf.reader.atomic {
-			fields = append(fields, web.FieldError{Field: checkPath(at, "charge"), Detail: `must not be "after" in an atomic batch, because such a charge is always spent`})
+		err := s.resolve(c, set, buf, &list[i], &slots[i], at)
+		bad, refused := errors.AsType[*web.Problem](err)
+		switch {
+		case err == nil:
+		case refused && buf.gathered:
+			slots[i] = checkSlot{again: sendAlone}
+		case refused && bad.Errors != nil:
+			fields = append(fields, bad.Errors...)
+		default:
+			failure = cmp.Or(failure, err)
 		}
 	}
-	if err := web.InvalidFields(fields); err != nil {
+	if err := cmp.Or(web.InvalidFields(fields), failure); err != nil {
 		return false, err
-	}
-	of := c.Credential.Payer.OrganizationTenant()
-	for i := range slots {
-		slot := &slots[i]
-		if slot.policy.IsBalance() {
-			if err := mayCheckBalance(c, set, slot.policy, list[i].key); err != nil {
-				return false, err
-			}
-			slot.charge = slot.policy.CheckBalance(of, list[i].key, max(slot.cost, 1))
-			continue
-		}
-		buf.subject = policy.AppendCheck(buf.subject[:0], of.ID, list[i].key)
-		slot.charge = policy.NewCharge(s.limits, slot.policy.Space, slot.rule, buf.subject, of, max(slot.cost, 1))
 	}
 	err = c.Retry(func() (err error) {
 		if buf.reader.atomic {
@@ -183,6 +204,43 @@ func (s *Service) decideChecks(c *edge.Call, set *policy.Set, buf *checkBuffers,
 		return err
 	})
 	return allowed, err
+}
+
+// resolve finds a check's limit and its charge. at is its index in the batch, or -1.
+func (s *Service) resolve(c *edge.Call, set *policy.Set, buf *checkBuffers, ch *check, slot *checkSlot, at int) error {
+	fields := resolveCheck(set, ch, slot, at)
+	if ch.byCalendar() && s.state.Level() < policy.CalendarLevel {
+		fields = append(fields, web.FieldError{Field: checkPath(at, fieldPeriod.name()), Detail: policy.CalendarTooEarly})
+	}
+	if slot.after && buf.reader.atomic {
+		fields = append(fields, web.FieldError{Field: checkPath(at, "charge"), Detail: `must not be "after" in an atomic batch, because such a charge is always spent`})
+	}
+	if fields != nil {
+		return web.InvalidFields(fields)
+	}
+	of := c.Credential.Payer.OrganizationTenant()
+	if slot.policy.IsBalance() {
+		slot.charge = slot.policy.CheckBalance(of, ch.key, max(slot.cost, 1))
+		return mayCheckBalance(c, set, slot.policy, ch.key)
+	}
+	if ch.given&fieldOwner != 0 {
+		if own := c.Principal.Owner; own != "" && own != string(ch.owner) {
+			return web.NewProblem(http.StatusForbidden, "forbidden", "a key with an owner can name only that owner in a check")
+		}
+		account, err := s.accounts.of(s.state, of.ID, ch.owner)
+		if err != nil {
+			return err
+		}
+		account.Now = c.Now
+		slot.rule = set.RuleFor(slot.policy, account)
+	}
+	// A cost above the policy's own limit can never pass, and a refusal would promise that waiting helps. A limit of 0 is meant to refuse everything.
+	if most := ceiling(slot.rule); most > 0 && slot.cost > most && !slot.after && !ch.givesBack && ch.given&fieldOwner == 0 {
+		return web.Invalid(checkPath(at, fieldCost.name()), "must not exceed the most that the limit can admit at once, which is "+strconv.FormatInt(most, 10))
+	}
+	buf.subject = policy.AppendCheck(buf.subject[:0], of.ID, ch.key)
+	slot.charge = policy.NewCharge(s.limits, slot.policy.Space, slot.rule, buf.subject, of, max(slot.cost, 1))
+	return nil
 }
 
 // undecided returns the error of checks of which the limiter has left one undecided.
@@ -245,8 +303,8 @@ func (r *checkBuffers) asked(batch bool) (list []check, single bool, err error) 
 	return r.checks[:r.reader.n], false, nil
 }
 
-// resolveCheck finds a check's limit, and adds what is wrong with it to fields. at is its index in the batch, or -1.
-func resolveCheck(set *policy.Set, ch *check, slot *checkSlot, at int, fields []web.FieldError) []web.FieldError {
+// resolveCheck finds a check's limit, and returns what is wrong with its fields.
+func resolveCheck(set *policy.Set, ch *check, slot *checkSlot, at int) (fields []web.FieldError) {
 	wrong := func(f checkField, detail string) {
 		fields = append(fields, web.FieldError{Field: checkPath(at, f.name()), Detail: detail})
 	}
@@ -256,7 +314,12 @@ func resolveCheck(set *policy.Set, ch *check, slot *checkSlot, at int, fields []
 	case n == 0 || n > maxCheckKey:
 		wrong(fieldKey, "must have 1 to 256 bytes")
 	}
-	before := len(fields)
+	if ch.given&fieldOwner != 0 && ch.given&fieldPolicy == 0 {
+		wrong(fieldOwner, "needs a policy, whose plan_limits and overrides set the owner's limit")
+	} else if n := len(ch.owner); ch.given&fieldOwner != 0 && (n == 0 || n > maxCheckKey) {
+		wrong(fieldOwner, "must name a customer; leave the field out for the policy's own limit")
+	}
+	slot.again = 0
 	if ch.given&fieldPolicy != 0 {
 		slot.policy = set.NamedCheck(ch.policy)
 		if slot.policy == nil {
@@ -282,12 +345,8 @@ func resolveCheck(set *policy.Set, ch *check, slot *checkSlot, at int, fields []
 		wrong(fieldCharge, "must be before or after")
 	}
 	slot.after = after && slot.cost > 0
-	switch most := ceiling(slot.rule); {
-	case slot.cost < 0 || slot.cost > policy.MaxCost:
+	if slot.cost < 0 || slot.cost > policy.MaxCost {
 		wrong(fieldCost, "must be 0 to 1000000000000")
-	case len(fields) == before && most > 0 && slot.cost > most && !after:
-		// This cost can never pass, and a refusal would promise that waiting helps. A limit of 0 is meant to refuse everything.
-		wrong(fieldCost, "must not exceed the most that the limit can admit at once, which is "+strconv.FormatInt(most, 10))
 	}
 	return fields
 }
@@ -375,8 +434,8 @@ func (s *Service) decideEach(set *policy.Set, buf *checkBuffers, slots []checkSl
 	buf.n = 0
 	for i := range slots {
 		slot := &slots[i]
-		if slot.after {
-			slot.verdict = limiter.Verdict{} // spendChecks fills it
+		if slot.after || slot.again != 0 {
+			slot.verdict = limiter.Verdict{} // spendChecks fills it, or the client asks again
 			continue
 		}
 		if slot.cost == 0 {
@@ -385,10 +444,14 @@ func (s *Service) decideEach(set *policy.Set, buf *checkBuffers, slots []checkSl
 		}
 		at := buf.charge(i, slot)
 		outcome, wait := s.limits.TryTake(buf.charges[at:at+1], buf.verdicts[at:at+1])
-		if wait {
-			pending = append(pending, at)
-		} else {
+		switch {
+		case !wait:
 			buf.verdicts[at].Outcome = outcome
+		case buf.mayWait:
+			pending = append(pending, at)
+		default:
+			buf.n--
+			slot.again, slot.verdict = sendToWait, limiter.Verdict{}
 		}
 	}
 	if len(pending) > 0 {
@@ -399,10 +462,13 @@ func (s *Service) decideEach(set *policy.Set, buf *checkBuffers, slots []checkSl
 		slot, v := &slots[buf.places[at]], &buf.verdicts[at]
 		slot.verdict = *v
 		set.Count(slot.policy, &slot.charge.Bucket, v, v.Outcome)
-		outcome = max(outcome, v.Outcome)
 	}
 	for i := range slots {
-		outcome = max(outcome, slots[i].verdict.Outcome)
+		if slot := &slots[i]; buf.gathered && slot.verdict.Outcome == limiter.Undecided {
+			slot.again = sendAlone // it then waits for the node to recover, or goes to another node
+		} else {
+			outcome = max(outcome, slot.verdict.Outcome)
+		}
 	}
 	if outcome == limiter.Undecided {
 		for at := range buf.n {
@@ -471,7 +537,7 @@ func (s *checkSlot) shown(now int64) (remaining, reset, retry int64) {
 	if s.rule.Algorithm == limiter.Balance {
 		return v.Remaining, now, v.RetryAfter
 	}
-	if v.Outcome == limiter.Refused && s.rule.Limit > 0 { // no wait helps against a limit of 0
+	if v.Outcome == limiter.Refused && s.rule.Limit > 0 && (s.after || s.cost <= ceiling(s.rule)) { // otherwise no wait helps
 		retry = max(v.RetryAfter, 1)
 	}
 	return min(max(v.Remaining, 0), ceiling(s.rule)), policy.Reset(s.rule, v, now), retry
@@ -481,28 +547,19 @@ func (s *checkSlot) detail() string {
 	return cmp.Or(policy.Trouble(&s.verdict), policy.Shortfall(&s.verdict))
 }
 
+func (s *checkSlot) remainingRequests() int64 {
+	return policy.RemainingRequests(policy.Candidate{Limit: s.policy, Verdict: &s.verdict, Cost: max(s.cost, 1)})
+}
+
 // append writes the answer to one check.
-func (s *checkSlot) append(b []byte, now int64) []byte {
-	v := &s.verdict
-	remaining, reset, retry := s.shown(now)
-	b = append(b, `{"allowed":`...)
-	b = strconv.AppendBool(b, v.Outcome == limiter.Admitted)
-	b = append(b, `,"limit":`...)
-	b = strconv.AppendInt(b, s.rule.Limit, 10)
-	b = append(b, `,"remaining":`...)
-	b = strconv.AppendInt(b, remaining, 10)
-	b = append(b, `,"remaining_requests":`...)
-	b = strconv.AppendInt(b, policy.RemainingRequests(policy.Candidate{Limit: s.policy, Verdict: v, Cost: max(s.cost, 1)}), 10)
-	b = strconv.AppendBool(append(b, `,"balance":`...), s.rule.Algorithm == limiter.Balance)
-	if v.Outcome == limiter.Admitted {
-		b = append(b, `,"code":null`...)
-	} else {
-		b = append(append(append(b, `,"code":"`...), policy.RefusalCode(v)...), '"')
-	}
-	b = append(b, `,"reset_at":"`...)
-	b = time.Unix(reset, 0).UTC().AppendFormat(b, time.RFC3339)
-	b = append(b, `","retry_after":`...)
-	b = strconv.AppendInt(b, retry, 10)
-	b = append(append(b, `,"detail":"`...), s.detail()...) // it needs no escaping
-	return append(b, `"}`...)
+func (s *checkSlot) append(b []byte, now time.Time) []byte {
+	k := s.kind()
+	remaining, reset, retry := s.shown(now.Unix())
+	b = k.append(append(b, '{'))
+	b = strconv.AppendInt(append(b, `,"remaining":`...), remaining, 10)
+	b = strconv.AppendInt(append(b, `,"remaining_requests":`...), s.remainingRequests(), 10)
+	b = time.Unix(reset, 0).UTC().AppendFormat(append(b, `,"reset_at":"`...), time.RFC3339)
+	b = strconv.AppendInt(append(b, `","retry_after":`...), retry, 10)
+	b = strconv.AppendInt(append(b, `,"retry_after_ms":`...), policy.RetryMillis(&s.verdict, retry, now.UnixMilli()), 10)
+	return append(b, '}')
 }

@@ -14,8 +14,9 @@ type check struct {
 	period, timeZone           []byte
 	anchorDay                  int64
 	limit, window, burst, cost int64
-	charge                     []byte
+	charge, owner              []byte
 	given                      checkField // fields that are there and not null
+	givesBack                  bool       // its cost may exceed the limit
 }
 
 // checkField is a set of the fields of a check, or of the object around several.
@@ -33,6 +34,7 @@ const (
 	fieldCost
 	fieldPolicy
 	fieldCharge
+	fieldOwner
 	fieldChecks // only in the outer object, like fieldAtomic
 	fieldAtomic
 )
@@ -62,6 +64,8 @@ func checkNamed(name []byte, outer bool) checkField {
 		return fieldPolicy
 	case "charge":
 		return fieldCharge
+	case "owner":
+		return fieldOwner
 	}
 	if outer {
 		switch string(name) {
@@ -99,6 +103,8 @@ func (f checkField) name() string {
 		return "policy"
 	case fieldCharge:
 		return "charge"
+	case fieldOwner:
+		return "owner"
 	case fieldChecks:
 		return "checks"
 	case fieldAtomic:
@@ -115,6 +121,8 @@ type checkReader struct {
 	n      int
 	index  int
 	atomic bool
+	// lenient leaves an element empty that is JSON but no check. It is then invalid by itself, and does not fail its batch.
+	lenient bool
 }
 
 const (
@@ -217,6 +225,8 @@ func (r *checkReader) value(c *check, f checkField) *web.Problem {
 		return r.stringInto(&c.policy, f)
 	case fieldCharge:
 		return r.stringInto(&c.charge, f)
+	case fieldOwner:
+		return r.stringInto(&c.owner, f)
 	case fieldAlgorithm:
 		return r.stringInto(&c.algorithm, f)
 	case fieldLimit:
@@ -263,12 +273,10 @@ func (r *checkReader) elements() *web.Problem {
 		c := &r.list[r.n]
 		*c = check{}
 		r.n++
-		switch {
-		case r.Word("null"):
-		case r.At < len(r.Body) && r.Body[r.At] != '{':
-			return web.InvalidJSONField("checks["+strconv.Itoa(r.index)+"]", "must be an object")
-		default:
-			if bad := r.object(c); bad != nil {
+		begin := r.At
+		if bad := r.element(c); bad != nil {
+			r.At, *c = begin, check{}
+			if !r.lenient || !r.Skip() {
 				return bad
 			}
 		}
@@ -281,6 +289,16 @@ func (r *checkReader) elements() *web.Problem {
 		}
 		r.Space()
 	}
+}
+
+func (r *checkReader) element(c *check) *web.Problem {
+	switch {
+	case r.Word("null"):
+		return nil
+	case r.At < len(r.Body) && r.Body[r.At] != '{':
+		return web.InvalidJSONField("checks["+strconv.Itoa(r.index)+"]", "must be an object")
+	}
+	return r.object(c)
 }
 
 func (r *checkReader) stringInto(to *[]byte, f checkField) *web.Problem {

@@ -68,6 +68,7 @@ type Service struct {
 	resets    resetBudget
 	unmatched unmatched
 	looks     looks
+	accounts  accounts
 }
 
 // New returns the Service for cfg. It starts no goroutines.
@@ -84,6 +85,8 @@ func (s *Service) Routes() []edge.Route {
 	return []edge.Route{
 		{Method: "POST", Pattern: "/api/v1/limits/check", Handle: s.handleCheck, Layer: edge.LayerAll, Auth: edge.AuthKey, Scope: scopeCheck, Lean: true, Foreign: true},
 		{Method: "POST", Pattern: "/api/v1/limits/check-many", Handle: s.handleChecks, Layer: edge.LayerAll, Auth: edge.AuthKey, Scope: scopeCheck, Lean: true, Foreign: true},
+		{Method: "POST", Pattern: "/api/v1/limits/refund", Handle: s.handleRefund, Layer: edge.LayerAll, Auth: edge.AuthKey, Scope: scopeReset, Lean: true, Foreign: true},
+		{Method: "POST", Pattern: "/api/v1/limits/reset", Handle: s.handleReset, Layer: edge.LayerAll, Auth: edge.AuthKey, Scope: scopeReset, Lean: true, Foreign: true},
 		{Method: "POST", Pattern: gubernatorPath, Handle: s.handleGubernator, Layer: edge.LayerAll, Auth: edge.AuthKey, Scope: scopeCheck, Query: edge.AnyQuery, Lean: true},
 	}
 }

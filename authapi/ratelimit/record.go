@@ -72,6 +72,7 @@ func recordRateLimits(entry *requestlog.Entry, req *gubernatorpb.GetRateLimitsRe
 func recordChecks(entry *requestlog.Entry, slots []checkSlot, refusedAtomic bool) {
 	for i := range slots {
 		switch slot := &slots[i]; {
+		case slot.again != 0:
 		case slot.verdict.Outcome == limiter.Refused && !slot.after:
 			entry.Refuse(slot.policy.Name)
 		case slot.cost > 0 && !refusedAtomic:

@@ -23,6 +23,8 @@ type Problem struct {
 	RequestID  string       `json:"request_id"`
 	Errors     []FieldError `json:"errors,omitempty"`
 	RetryAfter int64        `json:"retry_after,omitempty"` // seconds
+	// RetryAfterMS is set when a 429 is written.
+	RetryAfterMS int64 `json:"retry_after_ms,omitempty"`
 	// Violated are the names of the policies that refused, for a 429.
 	Violated []string `json:"violated-policies,omitempty"`
 	// Policy names the balance or the slots that refused. The three amounts are set only for a balance.

@@ -168,3 +168,30 @@ func (r *Scanner) List(begin, end byte, item func() bool) bool {
 	}
 	return false
 }
+
+// Skip passes over any value that is nested less than 32 deep.
+func (r *Scanner) Skip() bool { return r.skip(32) }
+
+func (r *Scanner) skip(depth int) (ok bool) {
+	r.Space()
+	if r.At == len(r.Body) || depth == 0 {
+		return false
+	}
+	switch r.Body[r.At] {
+	case '{':
+		return r.List('{', '}', func() bool {
+			r.Space()
+			_, ok := r.Quoted()
+			return ok && r.Token(':') && r.skip(depth-1)
+		})
+	case '[':
+		return r.List('[', ']', func() bool { return r.skip(depth - 1) })
+	case '"':
+		_, ok = r.Quoted()
+	case 't', 'f', 'n':
+		ok = r.Word("true") || r.Word("false") || r.Word("null")
+	default:
+		_, _, ok = r.Whole()
+	}
+	return ok
+}

@@ -1,0 +1,53 @@
+package keycheck_test
+
+import (
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"sluice/authapi"
+	"sluice/authapi/apitest"
+	"sluice/limiter/quota"
+)
+
+// A price waits for its response, but the next check of the same batch must already see it as spent.
+func TestKeyVerify_TheLastCreditOfABatch(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, func(c *authapi.Config) {
+		apitest.UseLog(t, c)
+		c.Limit.Policies = []authapi.Policy{apitest.Balance("credits", authapi.ByOwner)}
+	})
+	p := e.Register()
+	service := apitest.SecretOf(e.KeyWith(p.Token, p.Org, nil))
+	check := object{"credential": apitest.SecretOf(e.KeyWith(p.Token, p.Org, object{"owner": "acme"}))}
+	name := quota.BalanceName{Organization: p.Org, Policy: "credits", By: quota.ByOwner, Subject: "acme"}
+	e.Grant(name, 3)
+
+	// A caller that closes its sending side still waits for the response.
+	conn, err := net.DialTimeout("tcp", e.Addr, apitest.Timeout)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	body := apitest.Encode(check)
+	fmt.Fprintf(conn, "POST /api/v1/keys/verify HTTP/1.1\r\nHost: sluice\r\nX-API-Key: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", service, len(body), body)
+	conn.(*net.TCPConn).CloseWrite()
+	conn.SetDeadline(time.Now().Add(apitest.Timeout))
+	response := make([]byte, 4096)
+	if n, err := conn.Read(response); !strings.Contains(string(response[:n]), `"valid":true`) {
+		t.Fatalf("got %s, %v", response[:n], err)
+	}
+
+	var codes []string
+	for _, verdict := range e.Send("POST", "/api/v1/keys/verify-many", service, object{"checks": []object{check, check, check, check}}).Object(t)["checks"].([]any) {
+		codes = append(codes, verdict.(object)["code"].(string))
+	}
+	if last := codes[3]; codes[1] != "valid" || last != "insufficient_balance" {
+		t.Errorf("got %v, want two valid checks, and an empty balance at the end", codes)
+	}
+	if s := e.Statement(name); s.Spent != 3 || s.Held != 0 {
+		t.Errorf("%d are spent and %d held, want 3 and 0", s.Spent, s.Held)
+	}
+}
