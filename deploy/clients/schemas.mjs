@@ -30,7 +30,7 @@ const unnamed = {
 const all = { ...api.components.schemas, ...unnamed };
 
 const roots = [
-  "KeyChecks", "KeyVerdicts", "LimitChecks", "LimitAnswers", "NewAPIKey", "APIKeyList", "RotatedKey", "Problem",
+  "KeyChecks", "KeyVerdicts", "LimitChecks", "LimitAnswers", "LimitReturn", "NewAPIKey", "APIKeyList", "RotatedKey", "Problem",
   "Owner", "OwnerPage", "OwnerUpdate", "Usage", "Periods", "AuditEvent",
   "BalancePage", "BalanceRequest", "BalanceUpdate", "BalanceEntryPage", "GrantRequest", "Hold", "HoldRequest", "HoldSettlement", "HoldRenewal",
 ];
@@ -40,9 +40,9 @@ for (const name of used) {
 }
 const schemas = Object.fromEntries([...used].sort().map((name) => [name, all[name]]));
 
-// The clients also work with nodes before 0.12.0, whose responses lack these fields.
-const recent = { KeyStanding: ["remaining_requests"], LimitAnswer: ["remaining_requests", "balance", "code"] };
-for (const [name, fields] of Object.entries(recent)) {
+// Programs are written against these optional fields, which are pointers in Go.
+const optionalFields = { KeyStanding: ["remaining_requests"], LimitAnswer: ["remaining_requests", "balance", "code"] };
+for (const [name, fields] of Object.entries(optionalFields)) {
   schemas[name].required = schemas[name].required.filter((field) => !fields.includes(field));
 }
 

@@ -27,6 +27,8 @@ const inFlightPause = 500 * time.Millisecond
 type request struct {
 	method, path   string
 	body           any
+	encode         func() ([]byte, error) // takes the place of body, and is called for each attempt
+	gathered       string                 // "now" or "wait" for a batch of a gatherer
 	idempotencyKey string
 	ifMatch        string
 	etag           *string // receives the ETag of a successful response, unless it is nil
@@ -42,7 +44,7 @@ func call[Answer any](ctx context.Context, c *Client, r request) (Answer, error)
 		return zero, err
 	}
 	if err := json.Unmarshal(data, &answer); err != nil {
-		return zero, fmt.Errorf("sluice: the answer is not from Sluice's API: %w", err)
+		return zero, fmt.Errorf("%w: %w", errForeignAnswer, err)
 	}
 	return answer, nil
 }
@@ -56,12 +58,6 @@ func (c *Client) send(ctx context.Context, r request) (data []byte, err error) {
 	if strings.ContainsFunc(r.idempotencyKey+r.ifMatch, func(r rune) bool { return r < ' ' || r > '~' }) {
 		return nil, errors.New("sluice: IdempotencyKey and IfMatch must be printable ASCII")
 	}
-	var body []byte
-	if r.body != nil {
-		if body, err = json.Marshal(r.body); err != nil {
-			return nil, fmt.Errorf("sluice: encode the request: %w", err)
-		}
-	}
 	timeout := c.timeout
 	if r.idempotencyKey != "" {
 		timeout = max(timeout, writeTimeout)
@@ -72,12 +68,16 @@ func (c *Client) send(ctx context.Context, r request) (data []byte, err error) {
 	first, n := c.current.Load(), int64(len(c.nodes))
 	for i := range max(n, 2) {
 		at := (first + i) % n
+		body, err := r.encodeBody()
+		if err != nil {
+			return nil, fmt.Errorf("sluice: encode the request: %w", err)
+		}
 		data, err = c.attempt(ctx, c.nodes[at], r, body, timeout)
 		var p *Problem
 		if err == nil || errors.As(err, &p) && p.final() {
 			return data, err
 		}
-		if errors.Is(ctx.Err(), context.Canceled) {
+		if errors.Is(ctx.Err(), context.Canceled) && !errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
 			return nil, ctx.Err()
 		}
 		// The caller's deadline counts as the node's failure. Otherwise short deadlines would never cause a failover from an unresponsive node.
@@ -94,6 +94,17 @@ func (c *Client) send(ctx context.Context, r request) (data []byte, err error) {
 		}
 	}
 	return nil, failures
+}
+
+// encodeBody returns nil for a request without a body.
+func (r *request) encodeBody() ([]byte, error) {
+	switch {
+	case r.encode != nil:
+		return r.encode()
+	case r.body != nil:
+		return json.Marshal(r.body)
+	}
+	return nil, nil
 }
 
 // final reports whether the call is refused. If an earlier attempt is still in flight, its result is unknown.
@@ -145,6 +156,10 @@ func (c *Client) roundTrip(ctx context.Context, node string, r request, body []b
 			req.GetBody = nil // otherwise net/http itself repeats a request with this header if a reused connection breaks
 		}
 	}
+	if r.gathered != "" {
+		req.Header.Set("Sluice-Gathered", r.gathered)
+		req.Header.Set("Prefer", "omit-values=nulls")
+	}
 	if r.ifMatch != "" {
 		req.Header.Set("If-Match", r.ifMatch)
 	}
@@ -153,7 +168,9 @@ func (c *Client) roundTrip(ctx context.Context, node string, r request, body []b
 		return nil, err
 	}
 	defer resp.Body.Close()
-	data, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes))
+	answer := bytes.NewBuffer(make([]byte, 0, min(max(resp.ContentLength, 0), 1<<20)+bytes.MinRead))
+	_, err = answer.ReadFrom(io.LimitReader(resp.Body, maxAnswerBytes))
+	data := answer.Bytes()
 	if resp.StatusCode < http.StatusMultipleChoices {
 		if r.etag != nil {
 			*r.etag = strings.TrimPrefix(resp.Header.Get("ETag"), "W/") // a proxy that compresses makes it weak

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
-	"sync/atomic"
 	"testing"
 )
 
@@ -14,15 +13,13 @@ func limitBy(c *Client, check LimitCheck) func(http.Handler) http.Handler {
 	return c.Limit(func(*http.Request) LimitCheck { return check }, LimitOptions{})
 }
 
-// A quota of 1,000 admits three requests that cost 300, so it is tighter than a limit of 20. An old node does not say so.
+// A quota of 1,000 admits three requests that cost 300, so it is tighter than a limit of 20.
 func TestHeaders_ShowTheLimitThatAdmitsTheFewestRequests(t *testing.T) {
-	for node, want := range map[string]list{dev.nodes[0]: {"1000", "700"}, serve(t, oldNode(new(atomic.Int64))): {"20", "19"}} {
-		c := clientOf(node)
-		quota := c.Authenticate(AuthOptions{Route: "reports"})
-		for _, app := range []http.Handler{quota(limitBy(c, newCheck(20))(showCaller)), limitBy(c, newCheck(20))(quota(showCaller))} {
-			_, h := get(serve(t, app.ServeHTTP), "X-API-Key", newKey(t, KeyCreation{Owner: rand.Text()}).Key)
-			equal(t, "limit and remaining", list{h.Get("X-RateLimit-Limit"), h.Get("X-RateLimit-Remaining")}, want)
-		}
+	c := clientOf(dev.nodes...)
+	quota := c.Authenticate(AuthOptions{Route: "reports"})
+	for _, app := range []http.Handler{quota(limitBy(c, newCheck(20))(showCaller)), limitBy(c, newCheck(20))(quota(showCaller))} {
+		_, h := get(serve(t, app.ServeHTTP), "X-API-Key", newKey(t, KeyCreation{Owner: rand.Text()}).Key)
+		equal(t, "limit and remaining", list{h.Get("X-RateLimit-Limit"), h.Get("X-RateLimit-Remaining")}, list{"1000", "700"})
 	}
 }
 
@@ -57,6 +54,4 @@ func TestLimit_ByABalance(t *testing.T) {
 		got, h := get(url)
 		equal(t, "answer", list{got, h.Get("X-RateLimit-Limit"), h.Get("X-Balance-Remaining"), h.Get("X-Should-Retry")}, want)
 	}
-	got, _ := get(serve(t, limitBy(clientOf(serve(t, oldNode(new(atomic.Int64)))), check)(showCaller).ServeHTTP))
-	equal(t, "at an old node", got, "429 rate_limit_exceeded")
 }

@@ -85,7 +85,7 @@ func (c *Client) Authenticate(o AuthOptions) func(http.Handler) http.Handler {
 				refuse(w, "invalid_credential", "the credential is too long")
 				return
 			}
-			verdict, err := c.verifyAtAnyNode(r.Context(), check)
+			verdict, err := c.Verify(r.Context(), check)
 			if onlyMistake(err) == "method" { // the client has chosen it
 				refuse(w, "no_route", "no rule of the route has this method")
 				return

@@ -1,36 +1,16 @@
 package sluice
 
 import (
-	"context"
 	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
-	"time"
 )
 
 // This file tells Sluice if a request's address is a proxy's. A proxy is often inside a route's allowed_networks, so its own address
 // would admit all its clients. The rule is the gateway's.
 
-// oldNodePause is how long KeyCheck.IPIsProxy is left out after a node has rejected it.
-const oldNodePause = time.Minute
-
 var sharedAddressSpace = netip.MustParsePrefix("100.64.0.0/10") // RFC 6598
-
-// verifyAtAnyNode is [Client.Verify], but also works at nodes before 0.12.0, which reject IPIsProxy.
-func (c *Client) verifyAtAnyNode(ctx context.Context, check KeyCheck) (KeyVerdict, error) {
-	if seen := c.oldNodeSeen.Load(); seen != nil && time.Since(*seen) < oldNodePause {
-		check.IPIsProxy = false // each rejected call spends from the service's own limit
-	}
-	verdict, err := c.Verify(ctx, check)
-	if onlyMistake(err) != "ip_is_proxy" {
-		return verdict, err
-	}
-	now := time.Now()
-	c.oldNodeSeen.Store(&now)
-	check.IPIsProxy = false
-	return c.Verify(ctx, check)
-}
 
 // isProxy reports whether ip, which the application takes for the client's address, belongs to a proxy. configured means that it
 // comes from [AuthOptions.ClientIP].

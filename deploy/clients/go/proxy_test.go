@@ -1,15 +1,11 @@
 package sluice
 
 import (
-	"bytes"
 	"encoding/json"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
 	"os"
-	"regexp"
-	"sync/atomic"
 	"testing"
 )
 
@@ -59,31 +55,4 @@ func TestAuthenticate_TakesARewrittenRemoteAddr(t *testing.T) {
 			equal(t, remote+" for "+forwarded, w.Code, want)
 		}
 	}
-}
-
-// oldNode makes the node behave like one of 0.11.0, which does not know some fields. It counts the calls that it rejects.
-func oldNode(rejected *atomic.Int64) http.HandlerFunc {
-	newFields := regexp.MustCompile(`,"remaining_requests":\d+(,"balance":\w+,"code":[^,]+)?`)
-	return func(w http.ResponseWriter, r *http.Request) {
-		body := must(io.ReadAll(r.Body))
-		if bytes.Contains(body, []byte("ip_is_proxy")) {
-			rejected.Add(1)
-			http.Error(w, `{"code":"invalid_json","errors":[{"field":"ip_is_proxy","detail":"is not known"}]}`, http.StatusBadRequest)
-			return
-		}
-		r.Body = io.NopCloser(bytes.NewReader(body))
-		answer := forward(r)
-		w.WriteHeader(answer.Code)
-		w.Write(newFields.ReplaceAll(answer.Body.Bytes(), nil))
-	}
-}
-
-func TestAuthenticate_BehindAProxyAtAnOldNode(t *testing.T) {
-	var rejected atomic.Int64
-	url := serve(t, clientOf(serve(t, oldNode(&rejected))).Authenticate(AuthOptions{Route: "office"})(showCaller).ServeHTTP)
-	for range 3 {
-		got, _ := get(url, "X-API-Key", dev.key, "X-Forwarded-For", "203.0.113.9")
-		equal(t, "answer", got, "200 by:api_key")
-	}
-	equal(t, "rejected calls", rejected.Load(), 1)
 }

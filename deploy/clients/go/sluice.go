@@ -7,9 +7,11 @@
 // A refused credential or check is a result, not an error: read Valid or Allowed. If Sluice refuses the call itself, the error
 // is a [*Problem]. If no node can decide, the error is [ErrUnavailable].
 //
-// A client stays with one node until that node fails, and then retries the call at the next one. If a response is lost, a
-// verification or check can therefore spend twice, unless [Config.AtMostOnce] is set. A charge after the response is not retried
-// then. A hold is taken once, and a key is created or rotated once. Nothing is cached, so a revocation applies as soon as the node
+// Concurrent calls of [Client.Check] and [Client.Verify] are gathered into batches. Each call gets its own result.
+//
+// A client stays with one node until that node fails, and then retries the call at the next one. A node bills nothing for a caller
+// that has given up. But if the network loses a response, a verification or check can spend twice, unless [Config.AtMostOnce] is
+// set. A charge after the response is not retried then. A hold is taken once, and a key is created or rotated once. Nothing is cached, so a revocation applies as soon as the node
 // learns of it.
 //
 // The types of requests and responses are generated. A field with its zero value is left out of a request, and null in a response
@@ -42,15 +44,15 @@ var ErrNotRepeated = errors.New("the call may have taken effect, so it was not r
 type Config struct {
 	// Nodes are the URLs of public listeners, in the order in which they are tried, or the URL of a load balancer.
 	Nodes []string
-	// Key is the service's own API key. Each call spends one unit of its limit, except a verification that is refused.
+	// Key is the service's own API key. Each request spends one unit of its limit, unless all of its verifications are refused.
 	Key string
 	// Timeout limits one attempt. A call makes at most one attempt per node, or two if there is only one URL.
 	// An attempt to create or rotate a key gets at least ten seconds, and so does the retry of a hold.
 	Timeout time.Duration
-	// AtMostOnce stops the retry of a verification or check that may already have spent. Set it if requests cost money.
+	// AtMostOnce stops the retry of a verification or check that may already have spent.
 	// Such a call fails with [ErrNotRepeated], and may still be charged. The middleware then responds with 503, even with FailOpen.
 	AtMostOnce bool
-	// Transport is optional. Set it for a private certificate authority or for tracing.
+	// Transport is optional. Set it for a private certificate authority or for tracing. A batch has the context values of its first call.
 	Transport http.RoundTripper
 }
 
@@ -63,8 +65,10 @@ type Client struct {
 	http       *http.Client
 	current    atomic.Int64 // index of the node that is asked first
 
-	organization atomic.Pointer[string]    // of the key; nil until it is needed
-	oldNodeSeen  atomic.Pointer[time.Time] // when a node last rejected KeyCheck.IPIsProxy, or nil
+	organization atomic.Pointer[string] // of the key; nil until it is needed
+
+	checks        *gatherer[gatheredCheck, LimitAnswer]
+	verifications *gatherer[KeyCheck, KeyVerdict]
 }
 
 // New returns a client, or an error if cfg is invalid. It does not connect.
@@ -87,13 +91,15 @@ func New(cfg Config) (*Client, error) {
 	}
 	if cfg.Transport == nil {
 		// The default transport keeps two idle connections, too few for a call per request. A node closes them after 75 s.
-		cfg.Transport = &http.Transport{Proxy: http.ProxyFromEnvironment, MaxIdleConnsPerHost: 256, IdleConnTimeout: time.Minute}
+		cfg.Transport = &http.Transport{Proxy: http.ProxyFromEnvironment, MaxIdleConnsPerHost: 256, IdleConnTimeout: time.Minute, WriteBufferSize: 16 << 10}
 	}
 	c.http = &http.Client{
 		Transport: cfg.Transport,
 		// A redirect would take the key and the customers' credentials elsewhere.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
+	c.checks = newGatherer(c, "/limits/check-many", c.checkAlone, decodeChecks)
+	c.verifications = newGatherer(c, "/keys/verify-many", c.verifyAlone, decodeVerdicts)
 	return c, nil
 }
 

@@ -404,7 +404,7 @@ type GrantRequest struct {
 	// ExpiresAt When the remaining units expire. The default is never.
 	ExpiresAt time.Time `json:"expires_at,omitzero"`
 
-	// Reference Your name for the grant, such as the id of the payment. A balance accepts each reference once. It must not begin or end with a space. The customer can read it. Required with `amount`.
+	// Reference Your name for the grant, such as the id of the payment. A balance accepts each reference once. It must not begin or end with a space. The customer can read it. Send it with `amount`, and only then.
 	Reference string `json:"reference,omitzero"`
 
 	// Refunds The id of the grant to undo. The units come from that grant first. What has expired or was revoked unused is not taken again. This needs level 16.
@@ -610,6 +610,9 @@ type KeyStanding struct {
 
 	// RetryAfter Seconds; 0 unless the limit refuses the request and waiting helps.
 	RetryAfter int64 `json:"retry_after"`
+
+	// RetryAfterMs The same wait in milliseconds.
+	RetryAfterMs int64 `json:"retry_after_ms"`
 }
 
 // KeyUpdate defines model for KeyUpdate.
@@ -743,8 +746,11 @@ type LimitAnswer struct {
 	// ResetAt In a refusal, when the request passes; otherwise when the whole limit is available again. For a balance, it is always the current time.
 	ResetAt time.Time `json:"reset_at"`
 
-	// RetryAfter Seconds until a check of this cost may pass; 0 if it is allowed, or if the limit is 0.
+	// RetryAfter Seconds until a check of this cost may pass; 0 if it is allowed, or if waiting cannot help.
 	RetryAfter int64 `json:"retry_after"`
+
+	// RetryAfterMs The same wait in milliseconds.
+	RetryAfterMs int64 `json:"retry_after_ms"`
 }
 
 // LimitAnswers defines model for LimitAnswers.
@@ -782,6 +788,9 @@ type LimitCheck struct {
 	// Limit Units in the window. 0 refuses everything.
 	Limit int64 `json:"limit,omitzero"`
 
+	// Owner With `policy`: the customer whose plan and override set the limit. `key` still names the counter.
+	Owner string `json:"owner,omitzero"`
+
 	// Policy The name of an entry of limits.policies with `by = ["check"]`, instead of limit, window_seconds and algorithm.
 	Policy string `json:"policy,omitzero"`
 
@@ -805,6 +814,42 @@ type LimitChecks struct {
 
 	// Checks Up to 100 checks.
 	Checks []LimitCheck `json:"checks"`
+}
+
+// LimitReturn The state of the counter, as a check with a cost of 0 would show it.
+type LimitReturn struct {
+	// Allowed Whether one unit would pass now.
+	Allowed bool `json:"allowed"`
+
+	// Balance Whether the policy is a balance. `remaining` is then the balance, and `limit` has no meaning.
+	Balance bool `json:"balance"`
+
+	// Code The error code of a refusal: `rate_limit_exceeded`, `insufficient_balance` or `balance_held`. It is null if the check is allowed.
+	Code string `json:"code"`
+
+	// Detail A human-readable explanation of why the check is refused, if the cause is not what the key has spent. Otherwise it is empty.
+	Detail string `json:"detail"`
+
+	// Limit How many units the limit admits in a window.
+	Limit int64 `json:"limit"`
+
+	// Remaining Units left in the cluster as far as the node knows.
+	Remaining int64 `json:"remaining"`
+
+	// RemainingRequests How many more checks of this cost the limit admits. Of several limits on one request, the one with the fewest is the tightest.
+	RemainingRequests int64 `json:"remaining_requests"`
+
+	// ResetAt In a refusal, when the request passes; otherwise when the whole limit is available again. For a balance, it is always the current time.
+	ResetAt time.Time `json:"reset_at"`
+
+	// RetryAfter Seconds until a check of this cost may pass; 0 if it is allowed, or if waiting cannot help.
+	RetryAfter int64 `json:"retry_after"`
+
+	// RetryAfterMs The same wait in milliseconds.
+	RetryAfterMs int64 `json:"retry_after_ms"`
+
+	// Returned How many units have returned.
+	Returned int64 `json:"returned"`
 }
 
 // NewAPIKey An API key with its secret. The secret is shown only in the response that creates the key.
@@ -1236,6 +1281,9 @@ type Problem struct {
 
 	// RetryAfter Seconds.
 	RetryAfter int64 `json:"retry_after,omitzero"`
+
+	// RetryAfterMs The same wait in milliseconds.
+	RetryAfterMs int64 `json:"retry_after_ms,omitzero"`
 
 	// Status The HTTP status.
 	Status int64 `json:"status"`

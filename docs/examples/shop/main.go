@@ -18,8 +18,7 @@ func main() {
 	cluster := flag.String("sluice", "http://127.0.0.1:8080", "the URL of Sluice")
 	flag.Parse()
 	log.SetFlags(0)
-	// A backend that bills sets AtMostOnce, so that no retry charges a customer twice.
-	client, err := sluice.New(sluice.Config{Nodes: []string{*cluster}, Key: read("shop.key"), Timeout: 10 * time.Second, AtMostOnce: true})
+	client, err := sluice.New(sluice.Config{Nodes: []string{*cluster}, Key: read("shop.key"), Timeout: 10 * time.Second})
 	if err != nil {
 		log.Fatal(err)
 	}

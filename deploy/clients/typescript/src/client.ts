@@ -1,8 +1,15 @@
 import { createHash, randomUUID } from "node:crypto";
+import { setTimeout as pause } from "node:timers/promises";
+import { RefusedError } from "./errors.js";
+import { checks, Gatherer, verifications } from "./gather.js";
 import { type CallOptions, type IdempotentOptions, type SluiceOptions, type Tagged, Transport, type UpdateOptions } from "./transport.js";
 import type * as api from "./types.gen.js";
 
 const maxCheckKeyBytes = 256;
+// The most that a waiting worker adds to its wait at random.
+const maxJitterMs = 100;
+// A timer of 2 ** 31 ms or more would fire at once.
+const maxPauseMs = 24 * 3600_000;
 
 /**
  * The client of a cluster. Create one and share it.
@@ -10,13 +17,17 @@ const maxCheckKeyBytes = 256;
  * A refused credential or check is a result, not an error: read `valid` or `allowed`. A call rejects with `SluiceError` if Sluice
  * refuses the call itself, and with `UnavailableError` if no node can decide.
  *
- * A failed call is retried at the next node. If a response is lost, a verification or check can therefore spend twice, unless
- * `atMostOnce` is set. A charge after the response is not retried then. A hold is taken once, and a key is created or rotated once.
+ * Concurrent calls of `check` and `verify` are gathered into batches. Each call gets its own result.
+ *
+ * A failed call is retried at the next node. A node bills nothing for a caller that has given up. But if the network loses a response,
+ * a verification or check can spend twice, unless `atMostOnce` is set. A charge after the response is not retried then. A hold is taken once, and a key is created or rotated once.
  * Nothing is cached.
  */
 export class Sluice {
   readonly #transport: Transport;
   readonly #atMostOnce: boolean;
+  readonly #checks: Gatherer<api.LimitAnswer>;
+  readonly #verifications: Gatherer<api.KeyVerdict>;
   #organization?: string;
 
   constructor(options: SluiceOptions) {
@@ -24,6 +35,8 @@ export class Sluice {
     const { atMostOnce = false } = options;
     if (typeof atMostOnce !== "boolean") throw new TypeError("sluice: atMostOnce must be true or false");
     this.#atMostOnce = atMostOnce;
+    this.#checks = new Gatherer(this.#transport, checks, atMostOnce);
+    this.#verifications = new Gatherer(this.#transport, verifications, atMostOnce);
   }
 
   /**
@@ -31,6 +44,9 @@ export class Sluice {
    * With `hold`, the client's own retries take no second hold. If you repeat the call yourself, set `idempotencyKey`.
    */
   async verify(check: api.KeyCheck, options?: IdempotentOptions): Promise<api.KeyVerdict> {
+    // With atMostOnce, a batch is never retried, but a dry run is.
+    const alone = options?.idempotencyKey !== undefined || check.hold || (this.#atMostOnce && check.dry_run);
+    if (!alone) return this.#verifications.add(JSON.stringify(check), options?.signal);
     return this.#transport.send("POST", "/keys/verify", { ...options, body: check, ...this.#retriesOf([check]) });
   }
 
@@ -47,7 +63,40 @@ export class Sluice {
 
   /** Spends from a limit on a key of your choice. A key that is too long is replaced by its hash. Needs the scope `limits:check`. */
   async check(check: api.LimitCheck, options?: IdempotentOptions): Promise<api.LimitAnswer> {
-    return this.#transport.send("POST", "/limits/check", { ...options, body: fitKey(check), atMostOnce: this.#checksOnce(check) });
+    const atMostOnce = this.#checksOnce(check);
+    const alone = options?.idempotencyKey !== undefined || check.charge === "after" || atMostOnce !== this.#atMostOnce;
+    if (!alone) return this.#checks.add(JSON.stringify(fitKey(check)), options?.signal);
+    return this.#transport.send("POST", "/limits/check", { ...options, body: fitKey(check), atMostOnce });
+  }
+
+  /**
+   * Waits until a check is allowed, and spends its cost. If waiting cannot help, it rejects at once with a `RefusedError`.
+   * It also ends with its signal, and with any error of `check`.
+   */
+  async acquire(check: api.LimitCheck, { signal }: CallOptions = {}): Promise<api.LimitAnswer> {
+    if (check.charge === "after") throw new TypeError('sluice: acquire cannot wait for charge: "after", which every attempt would spend; use check');
+    for (const asked = { ...check }; ; ) {
+      const answer = await this.check(asked, { signal });
+      if (answer.allowed) return answer;
+      const wait = answer.retry_after_ms || 1000 * answer.retry_after;
+      if (wait <= 0) throw new RefusedError(answer);
+      // Workers that share a limit all get the same wait. Without the jitter, the nearest one would always win.
+      const jitter = Math.random() * Math.min(wait / 10, maxJitterMs);
+      await pause(Math.min(wait + jitter, maxPauseMs), undefined, { signal }).catch(() => signal?.throwIfAborted());
+    }
+  }
+
+  /**
+   * Gives a check's cost back to its rate, but never more than the rate has spent. Needs the scope `limits:reset`.
+   * If its outcome is unknown, it rejects with an `UnavailableError` that has `notRepeated`.
+   */
+  async refund(check: api.LimitCheck, options?: CallOptions): Promise<api.LimitReturn> {
+    return this.#transport.send("POST", "/limits/refund", { ...options, body: fitKey(check), atMostOnce: true });
+  }
+
+  /** `refund` for all that the check's rate has spent. */
+  async reset(check: api.LimitCheck, options?: CallOptions): Promise<api.LimitReturn> {
+    return this.#transport.send("POST", "/limits/reset", { ...options, body: fitKey(check), atMostOnce: true });
   }
 
   /** `check` for up to 100 limits. The results have the same order. */

@@ -42,10 +42,6 @@ export interface Decision {
 // cluster look unavailable. Within this size, the node decides how long a credential may be.
 const maxCallBytes = 64 * 1024;
 
-// How long `ip_is_proxy` is left out after a node has rejected it.
-const oldNodePauseMs = 60_000;
-const oldNodeSeen = new WeakMap<Sluice, number>();
-
 /** The highest limit and the highest cost that Sluice accepts. */
 export const maxUnits = 1e12;
 
@@ -117,27 +113,13 @@ export async function byCredential(
   }
   if (Buffer.byteLength(JSON.stringify(check)) > maxCallBytes) return refuse("invalid_credential", "the credential is too long");
   try {
-    const verdict = await verifyAtAnyNode(sluice, check);
+    const verdict = await sluice.verify(check);
     const decision = verdict.valid ? { caller: verdict, standing: verdict.rate_limit } : refuseAs(verdict);
     return { ...decision, balances: verdict.balances };
   } catch (error) {
     // The client has chosen the method, so that is not the application's mistake.
     return onlyMistake(error) === "method" ? refuse("no_route", "no rule of the route has this method") : withoutVerdict(error, options);
   }
-}
-
-/** Also works at nodes before 0.12.0, which reject `ip_is_proxy`. Each rejected call spends from the service's own limit. */
-async function verifyAtAnyNode(sluice: Sluice, check: KeyCheck): Promise<KeyVerdict> {
-  if (!check.ip_is_proxy) return sluice.verify(check);
-  if (performance.now() - (oldNodeSeen.get(sluice) ?? -Infinity) >= oldNodePauseMs) {
-    try {
-      return await sluice.verify(check);
-    } catch (error) {
-      if (onlyMistake(error) !== "ip_is_proxy") throw error;
-      oldNodeSeen.set(sluice, performance.now());
-    }
-  }
-  return sluice.verify({ ...check, ip_is_proxy: undefined });
 }
 
 export async function byLimit(sluice: Sluice, check: LimitCheck, options: FailureOptions): Promise<Decision> {
@@ -169,7 +151,6 @@ interface HasHeaders {
 /** The limit that each response's headers show. */
 const shownLimits = new WeakMap<HasHeaders, KeyStanding>();
 
-/** For a node before 0.12.0, each unit counts as a request. */
 const requestsOf = (standing: KeyStanding) => standing.remaining_requests ?? standing.remaining;
 const resetOf = (standing: KeyStanding) => Math.ceil(Date.parse(standing.reset_at) / 1000);
 

@@ -1,4 +1,4 @@
-import type { Problem } from "./types.gen.js";
+import type { LimitAnswer, Problem } from "./types.gen.js";
 
 /** Sluice has refused the call itself: the service's key, its scopes or its limit, or the input. */
 export class SluiceError extends Error {
@@ -17,6 +17,17 @@ export class SluiceError extends Error {
     super(text);
     this.code = problem.code;
     this.problem = problem;
+  }
+}
+
+/** Waiting cannot get a check allowed: its limit is 0, or its balance is empty. */
+export class RefusedError extends Error {
+  override readonly name = "RefusedError";
+  readonly answer: LimitAnswer;
+
+  constructor(answer: LimitAnswer) {
+    super(`sluice: the check is refused, and waiting does not help: ${answer.code}`);
+    this.answer = answer;
   }
 }
 

@@ -1,6 +1,6 @@
 export { Sluice } from "./client.js";
 export type { AuthOptions, FailureOptions } from "./decide.js";
-export { SluiceError, UnavailableError } from "./errors.js";
+export { RefusedError, SluiceError, UnavailableError } from "./errors.js";
 export { SluiceStore, type StoreOptions } from "./store.js";
 export type { CallOptions, IdempotentOptions, SluiceOptions, Tagged, UpdateOptions } from "./transport.js";
 export type * from "./types.gen.js";

@@ -33,8 +33,8 @@ function uncounted(totalHits: number, check: { window_seconds: number }): Hits {
  * A store for express-rate-limit. Sluice decides, and the store reports a count that makes the limiter agree. So the limit applies
  * across all processes and nodes, and refused requests do not count.
  *
- * Sluice needs the limit before it counts, and does not refund hits. So a function as `limit`, `skipFailedRequests`,
- * `skipSuccessfulRequests` and `resetKey` are errors. Prefer `failOpen` to `passOnStoreError`, which also admits everything once
+ * Sluice needs the limit before it counts, so a function as `limit` is an error. `skipFailedRequests`, `skipSuccessfulRequests` and
+ * `resetKey` need the scope `limits:reset`, and a window of at most an hour. Prefer `failOpen` to `passOnStoreError`, which also admits everything once
  * the service's own key has used up its limit.
  */
 export class SluiceStore {
@@ -43,6 +43,8 @@ export class SluiceStore {
   readonly #sluice: Sluice;
   readonly #options: StoreOptions;
   #limiter?: LimiterOptions;
+  /** By key: how many requests have spent nothing, although the limiter is about to give a hit back for each. */
+  readonly #unspent = new Map<string, number>();
 
   constructor(sluice: Sluice, options: StoreOptions = {}) {
     this.prefix = options.prefix ?? "rl:";
@@ -60,6 +62,7 @@ export class SluiceStore {
     if (check.limit > maxUnits) return uncounted(1, check);
     try {
       const { allowed, limit, remaining, reset_at } = await this.#sluice.check(check);
+      if (!allowed) this.#noteUnspent(key);
       return { totalHits: allowed ? Math.max(limit - remaining, 1) : check.limit + 1, resetTime: new Date(reset_at) };
     } catch (error) {
       const { refusal } = withoutVerdict(error, this.#options);
@@ -77,12 +80,23 @@ export class SluiceStore {
     return { totalHits: limit - remaining, resetTime: new Date(reset_at) };
   }
 
-  async decrement(_key: string): Promise<void> {
-    throw new Error("SluiceStore: hits cannot be given back");
+  /** The limiter calls it after the response, and does not catch its errors. So a failure only goes to `onError`, and the hit stays counted. */
+  async decrement(key: string): Promise<void> {
+    const check = this.#checkOf(key);
+    const unspent = this.#unspent.get(key);
+    if (unspent === 1) this.#unspent.delete(key);
+    else if (unspent) this.#unspent.set(key, unspent - 1);
+    else if (check.limit <= maxUnits) await this.#sluice.refund(check).catch((error) => withoutVerdict(error, this.#options));
   }
 
-  async resetKey(_key: string): Promise<void> {
-    throw new Error("SluiceStore: only an operator can reset a key, with `sluice limits reset`");
+  async resetKey(key: string): Promise<void> {
+    const check = this.#checkOf(key);
+    if (check.limit <= maxUnits) await this.#sluice.reset(check);
+  }
+
+  // A refusal is a failed request, so the limiter gives its hit back. That must not free the hit of another request.
+  #noteUnspent(key: string): void {
+    if (this.#limiter?.skipFailedRequests) this.#unspent.set(key, (this.#unspent.get(key) ?? 0) + 1);
   }
 
   // express-rate-limit only logs an error of init. So every request checks the options, and none is limited by another rule.
@@ -97,11 +111,8 @@ export class SluiceStore {
     if (!Number.isInteger(seconds) || seconds < 1 || seconds > maxWindowSeconds) {
       throw new TypeError("SluiceStore: windowMs must be a multiple of 1000, from a second to 31 days");
     }
-    if (skipFailedRequests || skipSuccessfulRequests) {
-      throw new TypeError(
-        "SluiceStore: skipFailedRequests and skipSuccessfulRequests are not supported; " +
-          'call check() with cost: 0 before the work, and with charge: "after" for requests that count',
-      );
+    if ((skipFailedRequests || skipSuccessfulRequests) && seconds > 3600 && this.#options.algorithm !== "token_bucket") {
+      throw new TypeError('SluiceStore: a window above an hour gives no hits back; shorten windowMs, or set the algorithm "token_bucket"');
     }
     return { key: this.prefix + key, limit, window_seconds: seconds, algorithm: this.#options.algorithm };
   }

@@ -1,11 +1,12 @@
 import { randomUUID } from "node:crypto";
 import { setTimeout as pause } from "node:timers/promises";
 import { SluiceError, UnavailableError } from "./errors.js";
+import { type Exchange, type Request, type Response, send, sendWith } from "./http.js";
 
 export interface SluiceOptions {
   /** The URLs of public listeners, in the order in which they are tried, or the URL of a load balancer. */
   nodes: readonly string[];
-  /** The service's own API key. Each call spends one unit of its limit. */
+  /** The service's own API key. Each request spends one unit of its limit. */
   key: string;
   /**
    * The timeout of one attempt; 2000 by default. A call makes at most one attempt per node, or two if there is only one URL.
@@ -13,11 +14,11 @@ export interface SluiceOptions {
    */
   timeoutMs?: number;
   /**
-   * Stops the retry of a verification or check that may already have spent. Set it if requests cost money. Such a call rejects with
+   * Stops the retry of a verification or check that may already have spent. Such a call rejects with
    * an `UnavailableError` that has `notRepeated`, and may still be charged. The middleware then responds with 503, even with `failOpen`.
    */
   atMostOnce?: boolean;
-  /** Replaces the global fetch, for a private certificate authority or for tracing. */
+  /** Sends the requests in place of `node:http` and its global agents, for a private certificate authority or for tracing. */
   fetch?: typeof fetch;
 }
 
@@ -41,6 +42,12 @@ export type Tagged<T> = T & { etag?: string };
 
 interface Call extends IdempotentOptions, UpdateOptions {
   body?: unknown;
+  /** Takes the place of `body`, and is called for each attempt. */
+  encode?: () => string;
+  /** "now" or "wait" for a batch of a gatherer. */
+  gathered?: string;
+  /** Reads a successful response in place of `JSON.parse`. If it throws, the response is not from Sluice. */
+  decode?: (body: Buffer) => unknown;
   /** Repeat the call only after a failure that certainly had no effect. */
   atMostOnce?: boolean;
   /** The call takes a hold, so it gets an idempotency key if it has none. */
@@ -74,17 +81,18 @@ export class Transport {
     this.#fetch = fetch;
   }
 
-  async send<Answer>(method: string, path: string, { body, idempotencyKey, ifMatch, atMostOnce, holds, signal }: Call): Promise<Answer> {
+  async send<Answer>(method: string, path: string, call: Call): Promise<Answer> {
+    const { body, encode, gathered, idempotencyKey, ifMatch, atMostOnce, holds, signal } = call;
     signal?.throwIfAborted();
     if ([idempotencyKey, ifMatch].some((text) => text !== undefined && (typeof text !== "string" || !/^[ -~]+$/.test(text)))) {
       throw new TypeError("sluice: idempotencyKey and ifMatch must be printable ASCII, and not empty");
     }
     const headers: Record<string, string> = { "X-API-Key": this.#key };
-    if (body !== undefined) headers["Content-Type"] = "application/json";
+    if (body !== undefined || encode) headers["Content-Type"] = "application/json";
+    if (gathered) headers["Sluice-Gathered"] = gathered;
     if (idempotencyKey || holds) headers["Idempotency-Key"] = idempotencyKey ?? randomUUID();
     if (ifMatch) headers["If-Match"] = ifMatch;
-    // A redirect would take the key and the customers' credentials elsewhere.
-    const request: RequestInit = { method, headers, body: JSON.stringify(body), redirect: "manual" };
+    const request: Request = { method, headers, body: JSON.stringify(body) };
 
     const failures: Error[] = [];
     const first = this.#current;
@@ -92,8 +100,9 @@ export class Transport {
     for (let i = 0; i < Math.max(count, 2); i++) {
       const at = (first + i) % count;
       const timeoutMs = Math.max(this.#timeoutMs, idempotencyKey || (holds && i > 0) ? writeTimeoutMs : 0);
+      if (encode) request.body = encode();
       try {
-        return (await this.#attempt(`${this.#nodes[at]}/api/v1${path}`, request, timeoutMs, { holds, signal })) as Answer;
+        return (await this.#attempt(`${this.#nodes[at]}/api/v1${path}`, request, timeoutMs, call)) as Answer;
       } catch (error) {
         // If an earlier attempt is still in flight, the call is not refused: its result is unknown.
         if (error instanceof SluiceError && error.problem.status < 500 && !inFlight(error)) throw error;
@@ -111,36 +120,42 @@ export class Transport {
   }
 
   /** Calls one node. If an earlier attempt at a hold is still in flight, it waits for its response, because only that has the hold's id. */
-  async #attempt(url: string, request: RequestInit, timeoutMs: number, { holds, signal }: Call): Promise<unknown> {
-    const attempt = new AbortController();
-    const abort = () => attempt.abort(new Error(`no answer within ${timeoutMs} ms`));
+  async #attempt(url: string, request: Request, timeoutMs: number, { holds, signal, decode }: Call): Promise<unknown> {
+    let exchange: Exchange | undefined;
+    let aborted = false;
+    const abort = () => {
+      aborted = true;
+      exchange?.abort(new Error(`no answer within ${timeoutMs} ms`));
+    };
     const timer = setTimeout(abort, timeoutMs);
     signal?.addEventListener("abort", abort);
     try {
       for (;;) {
+        exchange = this.#fetch ? sendWith(this.#fetch, url, request) : send(url, request);
         try {
-          return await this.#roundTrip(url, { ...request, signal: attempt.signal });
+          return answerOf(request, await exchange.response, decode);
         } catch (error) {
           if (!holds || !inFlight(error)) throw error;
+          exchange = undefined;
+          await pause(inFlightPauseMs, undefined, { signal });
+          if (aborted) throw error;
         }
-        await pause(inFlightPauseMs, undefined, { signal: attempt.signal });
       }
     } finally {
       clearTimeout(timer);
       signal?.removeEventListener("abort", abort);
     }
   }
+}
 
-  async #roundTrip(url: string, request: RequestInit): Promise<unknown> {
-    const response = await (this.#fetch ?? fetch)(url, request);
-    const { ok, status, statusText: title } = response;
-    if (status === 204 && request.method === "DELETE") return undefined;
-    const answer = parseJSON(await response.text());
-    const etag = response.headers.get("ETag")?.replace(/^W\//, ""); // a proxy that compresses makes it weak
-    if (ok && answer) return etag ? { ...answer, etag } : answer;
-    const foreign = { type: "about:blank", title, code: "", detail: "the answer is not from Sluice's API", request_id: "" };
-    throw new SluiceError({ ...(answer?.code && answer.request_id ? answer : foreign), status });
-  }
+function answerOf({ method }: Request, { status, title, body, etag }: Response, decode: Call["decode"]): unknown {
+  if (status === 204 && method === "DELETE") return undefined;
+  const ok = status >= 200 && status < 300;
+  const answer = read(body, ok ? decode : undefined);
+  // A proxy that compresses makes the ETag weak.
+  if (ok && answer) return etag && !decode ? { ...answer, etag: etag.replace(/^W\//, "") } : answer;
+  const foreign = { type: "about:blank", title, code: "", detail: "the answer is not from Sluice's API", request_id: "" };
+  throw new SluiceError({ ...(answer?.code && answer.request_id ? answer : foreign), status });
 }
 
 const inFlight = (error: unknown) => error instanceof SluiceError && error.code === "idempotency_key_in_use";
@@ -153,9 +168,9 @@ function baseURL(node: string, index: number): string {
   return url.href.replace(/\/+$/, "");
 }
 
-function parseJSON(text: string) {
+function read(body: Buffer, decode: Call["decode"]) {
   try {
-    return JSON.parse(text);
+    return decode ? decode(body) : JSON.parse(body.toString());
   } catch {
     return undefined;
   }

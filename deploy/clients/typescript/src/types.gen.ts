@@ -371,7 +371,7 @@ export interface components {
              * @description The units to add; not 0. A negative amount withdraws units, and any amount that the balance does not cover becomes `owed`. Required, except with `refunds`, where the default is all that is left to refund.
              */
             amount?: number;
-            /** @description Your name for the grant, such as the id of the payment. A balance accepts each reference once. It must not begin or end with a space. The customer can read it. Required with `amount`. */
+            /** @description Your name for the grant, such as the id of the payment. A balance accepts each reference once. It must not begin or end with a space. The customer can read it. Send it with `amount`, and only then. */
             reference?: string;
             /**
              * Format: date-time
@@ -547,6 +547,8 @@ export interface components {
             reset_at: string;
             /** @description Seconds; 0 unless the limit refuses the request and waiting helps. */
             retry_after: number;
+            /** @description The same wait in milliseconds. */
+            retry_after_ms: number;
         };
         KeyUpdate: {
             /** @description The key's display name, of up to 100 characters. */
@@ -649,8 +651,10 @@ export interface components {
              * @description In a refusal, when the request passes; otherwise when the whole limit is available again. For a balance, it is always the current time.
              */
             reset_at: string;
-            /** @description Seconds until a check of this cost may pass; 0 if it is allowed, or if the limit is 0. */
+            /** @description Seconds until a check of this cost may pass; 0 if it is allowed, or if waiting cannot help. */
             retry_after: number;
+            /** @description The same wait in milliseconds. */
+            retry_after_ms: number;
             /** @description A human-readable explanation of why the check is refused, if the cause is not what the key has spent. Otherwise it is empty. */
             detail: string;
         };
@@ -682,6 +686,8 @@ export interface components {
             burst?: number | null;
             /** @description The name of an entry of limits.policies with `by = ["check"]`, instead of limit, window_seconds and algorithm. */
             policy?: string | null;
+            /** @description With `policy`: the customer whose plan and override set the limit. `key` still names the counter. */
+            owner?: string | null;
             /** @description The units to spend. The default is 1. Unless `charge` is `after`, the cost must not exceed a window's limit or a token bucket's burst. A cost of 0 spends nothing and tells whether one unit would pass. */
             cost?: number | null;
             /** @description `after` for a cost that has been incurred: it is always spent and may exceed the limit. The cost is spent even if `allowed` is false. An atomic batch cannot contain such a charge. The default is `before`. */
@@ -692,6 +698,34 @@ export interface components {
             checks: components["schemas"]["LimitCheck"][];
             /** @description If true, either all checks pass or nothing is spent. If false or left out, each check is decided separately. */
             atomic?: boolean | null;
+        };
+        /** @description The state of the counter, as a check with a cost of 0 would show it. */
+        LimitReturn: {
+            /** @description Whether one unit would pass now. */
+            allowed: boolean;
+            /** @description How many units the limit admits in a window. */
+            limit: number;
+            /** @description Units left in the cluster as far as the node knows. */
+            remaining: number;
+            /** @description How many more checks of this cost the limit admits. Of several limits on one request, the one with the fewest is the tightest. */
+            remaining_requests: number;
+            /** @description Whether the policy is a balance. `remaining` is then the balance, and `limit` has no meaning. */
+            balance: boolean;
+            /** @description The error code of a refusal: `rate_limit_exceeded`, `insufficient_balance` or `balance_held`. It is null if the check is allowed. */
+            code: string | null;
+            /**
+             * Format: date-time
+             * @description In a refusal, when the request passes; otherwise when the whole limit is available again. For a balance, it is always the current time.
+             */
+            reset_at: string;
+            /** @description Seconds until a check of this cost may pass; 0 if it is allowed, or if waiting cannot help. */
+            retry_after: number;
+            /** @description The same wait in milliseconds. */
+            retry_after_ms: number;
+            /** @description A human-readable explanation of why the check is refused, if the cause is not what the key has spent. Otherwise it is empty. */
+            detail: string;
+            /** @description How many units have returned. */
+            returned: number;
         };
         /** @description An API key with its secret. The secret is shown only in the response that creates the key. */
         NewAPIKey: {
@@ -1056,6 +1090,8 @@ export interface components {
             }[];
             /** @description Seconds. */
             retry_after?: number;
+            /** @description The same wait in milliseconds. */
+            retry_after_ms?: number;
             /** @description The names of the policies that refused the request. */
             "violated-policies"?: string[];
             /** @description OAuth's own code (RFC 6749, section 5.2), at the /oauth2 endpoints only. */
@@ -1346,6 +1382,7 @@ export type LimitAnswer = components['schemas']['LimitAnswer'];
 export type LimitAnswers = components['schemas']['LimitAnswers'];
 export type LimitCheck = components['schemas']['LimitCheck'];
 export type LimitChecks = components['schemas']['LimitChecks'];
+export type LimitReturn = components['schemas']['LimitReturn'];
 export type NewAPIKey = components['schemas']['NewAPIKey'];
 export type Override = components['schemas']['Override'];
 export type OverrideRequest = components['schemas']['OverrideRequest'];

@@ -8,7 +8,7 @@ import fastify from "fastify";
 import * as forExpress from "../dist/express.js";
 import * as forFastify from "../dist/fastify.js";
 import { type AuthOptions, type FailureOptions, type LimitCheck, type Sluice, SluiceStore } from "../dist/index.js";
-import { clientOf, dev, hangUp, newCheck, newKey, serve, sluice } from "./cluster.ts";
+import { clientOf, dev, eventually, hangUp, newCheck, newKey, serve, sluice } from "./cluster.ts";
 
 let handled = 0;
 
@@ -193,11 +193,25 @@ test("store: without a verdict", (t) =>
   expectClosedByDefault(t, (client, options) => expressApp(t, limiter({ store: new SluiceStore(client, options) }))));
 
 test("store: what it cannot do fails at the start and in every request", async (t) => {
-  for (const options of [{ limit: () => 5 }, { windowMs: 1500 }, { skipFailedRequests: true }, { skipSuccessfulRequests: true }]) {
+  for (const options of [{ limit: () => 5 }, { windowMs: 1500 }, { windowMs: 7_200_000, skipFailedRequests: true }]) {
     const errors: unknown[] = [];
     const guard = limiter({ ...options, logger: { error: (error) => errors.push(error), warn() {} } });
-    assert.match(String(errors), new RegExp(`SluiceStore: .*${Object.keys(options)}`));
+    assert.match(String(errors), new RegExp(`SluiceStore: .*${Object.keys(options)[0]}`));
     assert.equal((await get(await expressApp(t, guard))).status, 500);
   }
-  await assert.rejects(async () => limiter({}).resetKey("ada"), /sluice limits reset/);
+});
+
+test("store: gives hits back, but none for a refusal", async (t) => {
+  const successful = limiter({ skipSuccessfulRequests: true });
+  const url = await expressApp(t, successful);
+  for (let i = 0; i < 5; i++) {
+    assert.equal((await get(url)).status, 200);
+    await eventually(async () => assert.equal((await successful.getKey("127.0.0.1"))?.totalHits, 0));
+  }
+  const failed = limiter({ skipFailedRequests: true });
+  const other = await expressApp(t, failed);
+  await expectTwoPass([other, other, other]);
+  for (let i = 0; i < 5; i++) assert.equal((await get(other)).status, 429);
+  await failed.resetKey("127.0.0.1");
+  assert.equal((await get(other)).status, 200);
 });

@@ -20,13 +20,14 @@ test("the packed package installs, has its types, and runs the examples of docs/
   await run("npm", "install", "--offline", "--no-audit", `sluice-client@file:${archive}`);
   assert(existsSync(join(cwd, "node_modules/sluice-client/LICENSE")));
   const names = await run("node", "-p", `["", "/express", "/fastify"].map((path) => Object.keys(require("sluice-client" + path))).join(" ")`);
-  assert.equal(names, "Sluice,SluiceError,SluiceStore,UnavailableError,WebhookError,verifyWebhook authenticate,limit authenticate,limit");
+  assert.equal(names, "RefusedError,Sluice,SluiceError,SluiceStore,UnavailableError,WebhookError,verifyWebhook authenticate,limit authenticate,limit");
 
   for (const name of ["express", "express-rate-limit", "@types"]) symlinkSync(join(root, "node_modules", name), join(cwd, "node_modules", name));
   const fences = readFileSync(join(root, "../../../docs/protect/from-code.md"), "utf8").matchAll(/```js\n(.*?)```/gs);
   write("example.mts", `
     import express from "express";
     import { rateLimit } from "express-rate-limit";
+    import http from "node:http";
     const app = express().set("env", "test"), nodes = process.argv.slice(2), key = String(process.env.SERVICE_KEY);
     const secret = "whsec_c2VjcmV0";
     ${[...fences].map((fence) => fence[1]).join("")}
@@ -44,7 +45,8 @@ test("the packed package installs, has its types, and runs the examples of docs/
       await show("/events", "wrong");
       await show("/webhook", "", "POST");
       for (const credential of ["", "wrong", made, limited.key, limited.key]) await show("/picture", credential);
-      globalThis.fetch = () => Promise.reject(new Error("the cluster is down"));
+      http.globalAgent.destroy();
+      Object(http.globalAgent).createConnection = (_: unknown, done: (error: Error) => void) => done(new Error("the cluster is down"));
       for (const path of ["/events", "/export", "/search", "/preview", "/picture", "/news"]) await show(path);
       console.log(await subscribe("cus_4", "pay_4").catch((error) => error.name));
       server.close().closeAllConnections();

@@ -32,7 +32,7 @@ async function buildExamples(t: TestContext) {
     import express from "express";
     import { authenticate } from "./dist/express.js";
     import { Sluice } from "./dist/index.js";
-    const app = express(), nodes = process.argv.slice(2), key = process.env.SERVICE_KEY;
+    const app = express(), sluice = new Sluice({ nodes: process.argv.slice(2), key: process.env.SERVICE_KEY });
     ${example("js")}
     const server = app.listen(0, "127.0.0.1", () => console.log("http://127.0.0.1:" + server.address().port));
     process.stdin.resume().on("end", () => process.exit());`);
@@ -42,7 +42,8 @@ async function buildExamples(t: TestContext) {
     package main
     import ("cmp"; "context"; "fmt"; "io"; "log"; "net/http"; "net/http/httptest"; "os"; sluice "${module}")
     func main() {
-      nodes, key := os.Args[1:], os.Getenv("SERVICE_KEY")
+      client, err := sluice.New(sluice.Config{Nodes: os.Args[1:], Key: os.Getenv("SERVICE_KEY")})
+      if err != nil { log.Fatal(err) }
       ${example("go")}
       fmt.Println(httptest.NewServer(http.DefaultServeMux).URL)
       io.Copy(io.Discard, os.Stdin)

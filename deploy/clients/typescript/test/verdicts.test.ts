@@ -24,20 +24,6 @@ jwks = '${JSON.stringify(issuerKeys.publicKey.export({ format: "jwk" }))}'
 `;
 before(() => startSelling(dev, issuer));
 
-/** Returns a client whose node behaves like one of 0.11.0, which does not know some fields. */
-function oldNode(onRejection = () => {}) {
-  async function old(...[url, request]: Parameters<typeof fetch>) {
-    if (String(request?.body).includes("ip_is_proxy")) {
-      onRejection();
-      return Response.json({ code: "invalid_json", request_id: "1", errors: [{ field: "ip_is_proxy", detail: "is not known" }] }, { status: 400 });
-    }
-    const response = await fetch(url, request);
-    const text = (await response.text()).replace(/,"remaining_requests":\d+(,"balance":\w+,"code":[^,]+)?/, "");
-    return new Response(text, { status: response.status });
-  }
-  return new Sluice({ ...dev, timeoutMs: patience, fetch: old });
-}
-
 /** The options of `authenticate`, or the check of `limit`. */
 type Guard = AuthOptions | LimitCheck;
 /** Starts an application, and returns its URL. With trusted, it trusts its peer as its only proxy. */
@@ -76,13 +62,6 @@ for (const [framework, start] of Object.entries(frameworks)) {
     }
   });
 
-  test(`${framework}: behind a proxy, an old node still decides`, async (t) => {
-    const rejected = t.mock.fn();
-    const url = await start(t, oldNode(rejected), [{ route: "office" }]);
-    for (let i = 0; i < 3; i++) assert.deepEqual(await get(url, { "X-API-Key": dev.key, "X-Forwarded-For": "203.0.113.9" }), [200, "ok"]);
-    assert.equal(rejected.mock.callCount(), 1);
-  });
-
   test(`${framework}: a token with many groups passes`, async (t) => {
     await sluice.updateOwner("ada", { name: "Ada" });
     const groups = Array.from({ length: 300 }, () => randomUUID());
@@ -93,15 +72,13 @@ for (const [framework, start] of Object.entries(frameworks)) {
     assert.deepEqual(await get(await start(t, sluice, [{}]), { Authorization: `Bearer ${token}` }), [200, "ok"]);
   });
 
-  // A quota of 1,000 admits three requests that cost 300, so it is tighter than a limit of 20. An old node does not say so.
+  // A quota of 1,000 admits three requests that cost 300, so it is tighter than a limit of 20.
   test(`${framework}: the headers show the limit that admits the fewest requests`, async (t) => {
     const quota = { route: "reports" };
-    for (const [client, ...want] of [[sluice, "1000", "700"], [oldNode(), "20", "19"]] as const) {
-      for (const guards of [[quota, newCheck(20)], [newCheck(20), quota]]) {
-        const { key } = await newKey({ owner: randomUUID() });
-        const got = await get(await start(t, client, guards), { "X-API-Key": key }, "X-RateLimit-Limit", "X-RateLimit-Remaining");
-        assert.deepEqual(got, [200, "ok", ...want]);
-      }
+    for (const guards of [[quota, newCheck(20)], [newCheck(20), quota]]) {
+      const { key } = await newKey({ owner: randomUUID() });
+      const got = await get(await start(t, sluice, guards), { "X-API-Key": key }, "X-RateLimit-Limit", "X-RateLimit-Remaining");
+      assert.deepEqual(got, [200, "ok", "1000", "700"]);
     }
   });
 
@@ -117,7 +94,6 @@ for (const [framework, start] of Object.entries(frameworks)) {
     const names = ["X-RateLimit-Limit", "X-Balance-Remaining", "X-Should-Retry"];
     assert.deepEqual(await get(url, {}, ...names), [200, "ok", null, "0", null]);
     assert.deepEqual(await get(url, {}, ...names), [402, "insufficient_balance", null, "0", "false"]);
-    assert.deepEqual(await get(await start(t, oldNode(), [check]), {}), [429, "rate_limit_exceeded"]);
   });
 }
 
