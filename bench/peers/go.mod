@@ -15,6 +15,8 @@ require (
 	sluice v0.0.0
 )
 
+require github.com/redis/rueidis v1.0.80
+
 require (
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	github.com/fatih/color v1.13.0 // indirect
@@ -29,6 +31,9 @@ require (
 	github.com/valyala/bytebufferpool v1.0.0 // indirect
 	go.etcd.io/bbolt v1.5.1 // indirect
 	go.uber.org/atomic v1.12.0 // indirect
+	sluice/deploy/clients/go v0.0.0
 )
 
 replace sluice => ../..
+
+replace sluice/deploy/clients/go => ../../deploy/clients/go
