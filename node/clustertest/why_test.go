@@ -22,6 +22,7 @@ import (
 	"sluice/node"
 	"sluice/node/adminapi"
 	"sluice/node/nodetest"
+	"sluice/node/peer"
 )
 
 var histories = flag.Uint64("histories", 1, "how many seeds TestWhy_Histories_Long plays")
@@ -185,12 +186,11 @@ func (h *history) judge(subject string) (outcomes []string) {
 // why asks as an operator, and checks that the seller's support is told the same.
 func (h *history) why(m *nodetest.Member, subject string) (a explain.Answer) {
 	h.catchUp()
-	nodetest.Exchange(h.t, "POST", nodetest.AdminURL(m)+"/why", "", explain.Question{Subject: subject}, &a, 200)
+	a = h.askWhy(nodetest.AdminURL(m)+"/why", "", subject)
 	if subject == "anna" { // a key sees no members
 		return a
 	}
-	var support explain.Answer
-	nodetest.Exchange(h.t, "POST", nodetest.PublicURL(m)+"/api/v1/organizations/"+h.org+"/why", h.service, explain.Question{Subject: subject}, &support, 200)
+	support := h.askWhy(nodetest.PublicURL(m)+"/api/v1/organizations/"+h.org+"/why", h.service, subject)
 	headline := func(a explain.Answer) string {
 		p := cmp.Or(a.Next, new(explain.Prediction))
 		return fmt.Sprint(a.Subject.Rejected, p.Route, p.Code, p.RefusedBy, p.Unchecked)
@@ -198,6 +198,22 @@ func (h *history) why(m *nodetest.Member, subject string) (a explain.Answer) {
 	if got, want := headline(support), headline(a); got != want {
 		h.t.Fatalf("why %s: support got %s, want %s as for an operator", subject, got, want)
 	}
+	return a
+}
+
+// askWhy returns an answer to which every running node has added its part. A node that a busy machine holds up for a second is left
+// out, so an answer that took so long does not count.
+func (h *history) askWhy(url, key, subject string) (a explain.Answer) {
+	allRun := !slices.ContainsFunc(h.cluster.Members, func(m *nodetest.Member) bool { return m.Node == nil })
+	nodetest.WaitFor(h.t, "an answer of all nodes", func() error {
+		a = explain.Answer{}
+		began := time.Now()
+		nodetest.Exchange(h.t, "POST", url, key, explain.Question{Subject: subject}, &a, 200)
+		if took := time.Since(began); allRun && took >= peer.StatusTimeout {
+			return fmt.Errorf("it took %v", took)
+		}
+		return nil
+	})
 	return a
 }
 

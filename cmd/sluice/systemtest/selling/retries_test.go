@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -90,13 +91,18 @@ func TestRetries_BillNothingTwice_Long(t *testing.T) {
 	longtest.Skip(t)
 	harness.NeedProgram(t, "npm")
 	app := harness.StartApp(t)
-	c := harness.Control{Cluster: harness.StartInitCluster(t, 3, "SLUICE_TRUSTED_PROXIES=127.0.0.1", "SLUICE_LIMITS__API_KEY__LIMIT=100000000"), T: t}
+	c := harness.Control{Cluster: harness.StartInitCluster(t, 3, "SLUICE_TRUSTED_PROXIES=127.0.0.1"), T: t}
 	c.ApplySettings(t, `
+limits.api_key.limit = 100000000
+limits.anonymous.limit = 100000000
 limits.policies = [
   { name = "credits", algorithm = "balance", by = ["owner"], routes = ["app"] },
   { name = "year", by = ["owner"], routes = ["app"], limit = 100000000, window = "year" },
 ]
-routes = [{ name = "app", path = "/app", rules = [{ methods = ["*"] }] }]`)
+routes = [
+  { name = "app", path = "/app", rules = [{ methods = ["*"] }] },
+  { name = "open", path = "/open", rules = [{ methods = ["GET"], anonymous = true }] },
+]`)
 	made := harness.Response{Body: []byte(c.Operate(t, 1, "key", "create", "backend", "--scope", "*", "--output", "json"))}
 	s := &weatherShop{Control: c, front: c.URLs[0], key: made.Field(t, "key"), org: made.Field(t, "organization_id")}
 	buyers := map[string]buyer{}
@@ -131,7 +137,7 @@ func (s *weatherShop) buyDuring(buyers map[string]buyer, faults int, cause func(
 		var key string
 		owners[name] = harness.Unique("cus")
 		key, balances[name] = s.prepay(owners[name])
-		s.Operate(t, 1, "balance", "grant", balances[name], "100000000", "--reference", "plenty")
+		s.Operate(t, 1, "balance", "grant", path.Base(balances[name]), "100000000", "--reference", "plenty")
 		ends[name] = buy(key)
 	}
 	for i := range faults {
@@ -146,10 +152,10 @@ func (s *weatherShop) buyDuring(buyers map[string]buyer, faults int, cause func(
 			Quotas []struct{ Limit, Remaining int64 }
 		}
 		harness.Eventually(t, harness.ReadyWithin, "all nodes have told", func() error {
-			get := func(path string, into any) error {
-				return json.Unmarshal(harness.Must(t, s.front, harness.Request{Path: "/api/v1" + path, Key: s.key}, http.StatusOK).Body, into)
+			get := func(resource string, into any) error {
+				return json.Unmarshal(harness.Must(t, s.front, harness.Request{Path: "/api/v1" + resource, Key: s.key}, http.StatusOK).Body, into)
 			}
-			err := errors.Join(get("/balances/"+balances[name], &balance), get("/organizations/"+s.org+"/owners/"+owners[name], &owner))
+			err := errors.Join(get("/balances/"+path.Base(balances[name]), &balance), get("/organizations/"+s.org+"/owners/"+owners[name], &owner))
 			if err != nil || !balance.Complete || balance.Held > 0 || len(owner.Quotas) != 1 {
 				return fmt.Errorf("got %+v and %+v: %w", balance, owner, err)
 			}

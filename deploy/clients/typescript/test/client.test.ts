@@ -23,7 +23,8 @@ test("wrong options are named, and secrets are not shown", () => {
 test("a key from creation to revocation", async () => {
   const key = await newKey({ owner: "cus_1", metadata: { plan: "pro" } });
   const verdict = await sluice.verify({ credential: key.key });
-  assert.deepEqual([verdict.valid, verdict.key_id, verdict.owner, verdict.environment], [true, key.id, "cus_1", "live"]);
+  assert.deepEqual([verdict.valid, verdict.key_id, verdict.owner, verdict.environment], [true, key.id, dev.organization, "live"]);
+  assert.equal(key.owner, "cus_1"); // but outside a seller, a verdict's owner is the organization
   const rotated = await sluice.rotateKey(key.id);
   const { checks } = await sluice.verifyMany({ checks: [{ credential: key.key }, { credential: rotated.key }] });
   assert.deepEqual(checks.map((check) => check.code), ["invalid_credential", "valid"]);

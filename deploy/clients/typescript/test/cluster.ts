@@ -55,7 +55,7 @@ export function startSelling({ dir, organization } = dev, further = "") {
 
 export const clientOf = (nodes: string[], key = dev.key) => new Sluice({ nodes, key, timeoutMs: patience });
 export const sluice = clientOf(dev.nodes);
-export const newCheck = (limit: number) => ({ key: randomUUID(), limit, window_seconds: 3600 });
+export const newCheck = (limit: number) => ({ key: randomUUID() as string, limit, window_seconds: 3600 });
 export const newKey = (fields: Partial<KeyCreation> = {}, client = sluice) =>
   client.createKey({ name: "test", organization_id: dev.organization, scopes: ["events:read"], ...fields });
 

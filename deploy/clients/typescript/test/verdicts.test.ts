@@ -11,7 +11,7 @@ import { headersOf } from "../dist/decide.js";
 import * as forExpress from "../dist/express.js";
 import * as forFastify from "../dist/fastify.js";
 import { type AuthOptions, type LimitCheck, Sluice } from "../dist/index.js";
-import { dev, newCheck, newKey, patience, serve, sluice, startSelling } from "./cluster.ts";
+import { dev, newCheck, newKey, serve, sluice, startSelling } from "./cluster.ts";
 
 const issuerKeys = generateKeyPairSync("ed25519");
 const issuer = `
@@ -104,7 +104,8 @@ test("of any three limits, the headers show one that admits the fewest requests"
     const headers: Record<string, string> = {};
     const response = { getHeader: (name: string) => headers[name] };
     for (const [position, standing] of stack.entries()) {
-      Object.assign(headers, headersOf({ standing: { ...standing, limit: position, reset_at: "2027-01-01T00:00:00Z", retry_after: 0 } }, response));
+      const times = { reset_at: "2027-01-01T00:00:00Z", retry_after: 0, retry_after_ms: 0 };
+      Object.assign(headers, headersOf({ standing: { ...standing, limit: position, ...times } }, response));
     }
     const fewest = Math.min(...stack.map((standing) => standing.remaining_requests));
     assert.equal(stack[Number(headers["X-RateLimit-Limit"])].remaining_requests, fewest, JSON.stringify(stack));
