@@ -5,8 +5,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/golang-jwt/jwt/v5"
+
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/limiter"
 )
 
 func TestKeyToken_VerifiesByJWKS(t *testing.T) {
@@ -144,4 +147,24 @@ func TestKeyToken_ChangesNoKeysOrMembers(t *testing.T) {
 	e.Want(e.Send("GET", at, token, nil), 200, "")
 	e.Want(e.Send("GET", org+"/members", token, nil), 200, "")
 	e.Want(e.Send("DELETE", at, key["key"].(string), nil), 204, "")
+}
+
+func TestKeyToken_NamesOwnerAndPlan(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, func(c *authapi.Config) {
+		c.Limit.Plans, c.SelfServiceScopes = map[string]limiter.Rule{"pro": apitest.Rule(500)}, &[]string{"events:read"}
+	})
+	p := e.Register()
+	key := e.KeyWith(p.Token, p.Org, object{"owner": "acme"})
+	want := func(owner, plan any) {
+		t.Helper()
+		claims := jwt.MapClaims{}
+		if _, _, err := jwt.NewParser().ParseUnverified(e.KeyToken(key, ""), claims); err != nil || claims["owner"] != owner || claims["plan"] != plan {
+			t.Errorf("got %v, %v; want the owner %v and the plan %v", claims, err, owner, plan)
+		}
+	}
+	want(p.Org, nil)
+	e.MakeSeller(p.Org)
+	e.Want(e.Send("PATCH", "/api/v1/organizations/"+p.Org+"/owners/acme", p.Token, object{"plan": "pro"}), 200, "")
+	want("acme", "pro")
 }

@@ -71,7 +71,7 @@ func (s *Store) IssueForKey(key *Entry, scope, counted string, now time.Time) (t
 	claims := &accessClaims{
 		Issuer: t.issuer, Subject: p.KeyID, Audience: jwt.ClaimStrings{t.issuer}, Expires: &expires, Issued: &issued,
 		ID: web.NewID(web.IDToken, now), OrganizationID: p.OrganizationID, ClientID: p.KeyID, Scope: counted,
-		Environment: p.Environment, KeyTag: secrets.keyTag(key.Hash[:]),
+		Environment: p.Environment, Owner: p.CountedOwner(), Plan: key.Payer.PlanName(), KeyTag: secrets.keyTag(key.Hash[:]),
 	}
 	if counted != scope { // the token keeps its permissions at Sluice's own API
 		claims.KeyScope = scope

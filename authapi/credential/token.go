@@ -79,6 +79,8 @@ type accessClaims struct {
 	Scope          string           `json:"scope,omitempty"`        // of a key's token
 	KeyScope       string           `json:"key_scope,omitempty"`    // replaces Scope for Sluice itself, if scopes.self_service has narrowed that
 	Environment    string           `json:"environment,omitempty"`  // of a key's token, for services that verify it themselves
+	Owner          string           `json:"owner,omitempty"`        // likewise
+	Plan           string           `json:"plan,omitempty"`         // likewise
 	KeyTag         string           `json:"key_tag,omitempty"`      // of a key's token
 }
 
