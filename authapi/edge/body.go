@@ -24,6 +24,9 @@ type requestBody struct {
 	state bodyState
 	bytes []byte // once it has been read
 	err   error  // why it could not be read
+
+	ahead    Ahead
+	tookLong bool // reading ahead did, and the request has not been judged again since
 }
 
 // resume says that the request no longer waits for its body.

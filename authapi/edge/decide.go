@@ -28,6 +28,7 @@ func (s *statedCost) addTo(r *policy.Request) {
 func (c *Call) decide() *policy.Decision {
 	need := &c.to.need
 	need.Chosen.Own = (*ownHeaders)(c)
+	need.Chosen.Assumed = need.Chosen.Assumed || c.edge.auth.sampler != nil
 	r := policy.Request{
 		Route: c.to.target, Sent: need.Route, Methods: need.Methods, Chosen: &need.Chosen, NoBasicLimit: need.NoBasicLimit,
 		From: c.Client.Addr, Now: c.Now.UnixMilli(),
@@ -49,6 +50,7 @@ func (c *Call) decide() *policy.Decision {
 	}
 	if r.Proxied {
 		r.BodyBytes = longestBody(&c.HTTP.Request.Header, need.Route)
+		need.Chosen.Body = (*bodyValues)(c)
 	}
 	if p := c.Principal; p.Method == credential.MethodAPIKey && p.TokenID == "" { // a client can renew a token
 		r.Expires = p.ExpiresAt
@@ -58,7 +60,14 @@ func (c *Call) decide() *policy.Decision {
 }
 
 // take spends what the decision has gathered.
-func (c *Call) take() error { return c.decision.Take(c.edge, c.edge.shadows) }
+func (c *Call) take() error {
+	if c.body.tookLong {
+		c.body.tookLong = false
+		c.readClockAgain()
+		return policy.ErrMoved
+	}
+	return c.decision.Take(c.edge, c.edge.shadows)
+}
 
 // takeDocument spends from the address's limit for documents or for the console's files, and from no other policy.
 func (c *Call) takeDocument() error {

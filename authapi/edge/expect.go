@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"cmp"
 	"errors"
 	"net/http"
 
@@ -23,8 +24,12 @@ func (e *Edge) expect(ctx *fasthttp.RequestCtx) int {
 	if _, envoy := envoyRest(ctx.Request.URI().PathOriginal()); !envoy {
 		c := e.beginCall(ctx)
 		to := e.match(c.arrival(), nil)
+		set := c.Settings
 		c.release()
-		if to.gatewayRoute() != nil {
+		if r := to.gatewayRoute(); r != nil {
+			if set.ReadsBody(cmp.Or(to.need.Counted, r)) && int64(ctx.Request.Header.ContentLength()) <= r.Settings.MaxBodyBytes {
+				return http.StatusContinue // its limits cannot decide without the body
+			}
 			return e.admitBeforeBody(ctx)
 		} else if to.end != nil {
 			if r := to.end.Pick(ctx.Method()); r != nil && r.Layer == LayerReports {

@@ -170,6 +170,7 @@ func (d *forwardedRequest) Need(set *policy.Set, sites *route.Sites, client *hea
 		return route.Requirement{Bad: route.Unclear("no_route", d.names.Path+" names no path")}
 	}
 	q := route.Request{Method: d.method, Host: d.Host, Path: d.Path, Query: d.Query, Client: client, Joined: d.joined, Open: open, Names: d.names}
+	q.Described = true
 	q.HasBody, q.NoPreflights, q.Sites, q.Site = d.hasBody, noPreflights, sites, d.site
 	n := set.Match(&q)
 	if n.Bad == nil && n.Rule == nil {

@@ -66,7 +66,7 @@ func TestIssuers_NoAccountHere(t *testing.T) {
 	forbidden, parameter := 0, regexp.MustCompile(`\{\w+\}`)
 	for path, methods := range document.Paths {
 		for method := range methods {
-			if method == "parameters" || strings.Contains(path, "/auth/verify") || strings.Contains(path, "/limits/check") {
+			if method == "parameters" || strings.Contains(path, "/auth/verify") || strings.HasPrefix(path, "/api/v1/limits/") {
 				continue
 			}
 			request := strings.ToUpper(method) + " " + parameter.ReplaceAllString(path, "org_ann") + " HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n"

@@ -18,6 +18,8 @@ import (
 type Proxy interface {
 	// Serve responds to a request that has paid its cost and meets the route's rule. Its error is treated like that of a handler.
 	Serve(c *Call) error
+	// ReadAhead fills [Call.Ahead]. room is memory for a short body. Without must, it leaves a long body alone.
+	ReadAhead(c *Call, room *[]byte, must bool)
 }
 
 // RouteBodyTooLarge returns the 413 for a body that is longer than its gateway route allows.

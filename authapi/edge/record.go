@@ -67,6 +67,7 @@ func (r *record) noteCaller(p *credential.Principal, results *checkResults) {
 
 // noteRefusal notes the limits and guards that have refused the request, or would have.
 func (r *record) noteRefusal(d *policy.Decision, results *checkResults) {
+	r.entry.Values = d.Values()
 	r.entry.ShadowRefusedBy = d.AppendShadowRefusals(r.entry.ShadowRefusedBy)
 	if !results.limited(r.entry.Status) {
 		return // after another error, the decision only says what the headers show

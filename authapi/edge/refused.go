@@ -28,6 +28,7 @@ func (e *Edge) remember(c *Call, p *web.Problem) {
 		for i := range c.decision.Len() {
 			if name, charge, outcome := c.decision.At(i); outcome == limiter.Refused {
 				note.Policy, note.Bucket, note.Quota, note.Cost = name, charge.Bucket, charge.Quota, charge.Cost
+				note.ValuesLen = copy(note.Values[:], c.decision.ValuesAt(i))
 				e.refused.Add(&note)
 			}
 		}

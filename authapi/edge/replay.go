@@ -102,6 +102,7 @@ func (c *Call) enterRecorded(r *requestlog.Record) (cost int64, ok bool) {
 	if !ok {
 		return 0, false
 	}
+	need.Chosen.Assumed = true
 	c.to.enterDescribed(need)
 	cost = c.to.cost()
 	switch t.Via {

@@ -43,7 +43,7 @@ const (
 const (
 	placeFields = "path host exact parent"
 	priceFields = "token_prices cost_header cost_fields cost_per_million prices"
-	ruleFields  = "limit window algorithm burst time_zone anchor_day by plan_limits"
+	ruleFields  = "limit window algorithm burst time_zone anchor_day by when plan_limits"
 	countFields = ruleFields + " " + priceFields + " routes plans layers environments methods shadow"
 )
 

@@ -114,7 +114,7 @@ const noLimit = "none"
 // limitText returns a text such as "100 requests a minute for each key". A seller may have meant money, so it has the unit.
 func limitText(s *policy.Spending) string {
 	countsRequests := !s.ReadsResponse && s.Cost == 1
-	return ruleText(s.Rule, either(countsRequests, "request", "unit")) + " " + counterText(s)
+	return ruleText(s.Rule, either(countsRequests, "request", "unit")) + " " + counterText(s) + prefixed(", if ", s.When)
 }
 
 // planLimitsText is limitText for all plans at once.

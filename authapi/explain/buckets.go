@@ -75,6 +75,9 @@ func (s *Service) listCounters(t *target, buckets []policy.SubjectBucket, have *
 				if t.Rejected {
 					limit.NextPass = nil
 				}
+				if i := slices.IndexFunc(out.Refusals, func(r refusal.Refusal) bool { return r.Bucket == b.Bucket }); i >= 0 {
+					limit.Values = out.Refusals[i].Values
+				}
 				out.Limits = append(out.Limits, limit)
 			}
 		}

@@ -85,6 +85,7 @@ type Subject struct {
 type Limit struct {
 	Policy        string     `json:"policy"`
 	Route         string     `json:"route"`
+	Values        string     `json:"values"`
 	Source        string     `json:"source"`
 	Shadow        bool       `json:"shadow"`
 	Shared        bool       `json:"shared"`

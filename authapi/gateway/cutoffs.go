@@ -48,7 +48,7 @@ var (
 // errTooManyUploads is for a customer whose compressed bodies need more than its share of the memory.
 var errTooManyUploads = func() *cutoff {
 	p := web.NewProblem(http.StatusTooManyRequests, "too_many_uploads",
-		"the caller's unfinished compressed requests take too much memory; send fewer at a time, or send them uncompressed")
+		"the bodies of the caller's unfinished requests take too much memory; send fewer at a time")
 	p.RetryAfter = 1
 	return &cutoff{p, outcomeAbandoned}
 }()

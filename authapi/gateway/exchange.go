@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"net"
 	"net/http"
 	"sync"
@@ -39,6 +40,7 @@ type exchange struct {
 	billing *billing                  // nil unless the request's Admission is kept
 	chat    *chatusage.Request        // nil unless the gateway asks for the usage; it reads the body
 	ahead   *readahead.Buffer[holder] // nil unless chat reads a compressed upload
+	whole   io.ReadCloser             // nil unless a limit has read a long body
 	scheme  string                    // that upstreams are told the client uses
 	prefix  string                    // what strip_prefix has removed, if the route's path is a template
 	up      *upstream                 // of the present attempt; nil between attempts
@@ -120,7 +122,10 @@ func (x *exchange) endWith(failure error) {
 			x.body.stop()
 		}
 		if x.ahead != nil {
-			x.ahead.Release()
+			_ = x.ahead.Close()
+		}
+		if x.whole != nil {
+			_ = x.whole.Close()
 		}
 		if wasSlow {
 			x.route.pool.slowUploads.Delete(x)

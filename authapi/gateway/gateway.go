@@ -94,9 +94,10 @@ type Gateway struct {
 	clock    cluster.Clock
 	log      *slog.Logger
 
-	proxies   atomic.Pointer[[]*proxy] // of the routes in force, in their order
-	streams   streams
-	readAhead *readahead.Budget[holder]
+	proxies atomic.Pointer[[]*proxy] // of the routes in force, in their order
+	streams streams
+	// The memory of compressed bodies that include_usage reads, and of bodies that a limit reads.
+	readAhead, wholeBodies *readahead.Budget[holder]
 	// Requests that were refused because all upstreams were busy, or because the route had too many WebSockets.
 	upstreamsBusy, webSocketsBusy atomic.Uint64
 
@@ -112,7 +113,7 @@ func New(cfg Config) *Gateway {
 		cfg: cfg, edge: cfg.Edge, browsers: cfg.Browsers, clock: cfg.Clock,
 		log:       cfg.Logger,
 		streams:   streams{edge: cfg.Edge, state: cfg.State, clock: cfg.Clock},
-		readAhead: readahead.NewBudget[holder](cfg.Memory),
+		readAhead: readahead.NewBudget[holder](cfg.Memory), wholeBodies: readahead.NewWholeBudget[holder](cfg.Memory),
 	}
 	g.proxies.Store(new([]*proxy))
 	return g

@@ -66,11 +66,14 @@ func (set *Set) exempts(addr netip.Addr) bool {
 func (d *Decision) exempt() bool { return d.Route != nil && d.live.exempts(d.From) }
 
 // selects reports whether a configured policy of the request's set counts it.
-func (d *Decision) selects(p *Limit) bool {
+func (d *Decision) selects(p *Limit) bool { return d.covers(p) && (!p.readsChoice() || d.meets(p)) }
+
+// covers is selects without a look at the caller's choices.
+func (d *Decision) covers(p *Limit) bool {
 	if slices.Contains(p.by, ByAddress) && d.exempt() {
 		return false
 	}
-	if p.byChoice && d.Denied { // the caller must neither spend nor see the limit of a value that may be another's
+	if p.readsChoice() && d.Denied { // its body is not read, and it must neither spend nor see the limit of a value that may be another's
 		return false
 	}
 	return d.Methods.Among(p.methods)

@@ -27,6 +27,7 @@ func (p *Policy) countsByAccount() bool { return p.countsBy(ByKey, ByOwner, ByUs
 func (p *Policy) Mistakes(plans map[string]limiter.Rule) (wrong []web.FieldError) {
 	for _, field := range []web.FieldError{
 		{Field: "methods", Detail: p.methodsProblem()},
+		{Field: "when", Detail: p.whenProblem()},
 		{Field: "plan_limits", Detail: p.planLimitsProblem(plans)},
 		{Field: "refund", Detail: p.refundProblem()},
 		{Field: "notify_at", Detail: p.noticesProblem()},

@@ -1,7 +1,6 @@
 package policy
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,12 +10,12 @@ import (
 	"sluice/authapi/web"
 )
 
-// A policy can count by values that the caller chooses: the host, a header, or a segment of the path. Anybody can name another
+// A policy can count by values that the caller chooses: the host, a header, a segment of the path, or a parameter. Anybody can name another
 // caller's value, so only a request that its route's rule permits spends such a limit. Anybody can also make up new values, so
 // the limit is always a rate, and its buckets use the policy's part of the limiter's memory and never a customer's. A bucket's
-// name is a keyed hash, and nothing else of a value is kept.
+// name is a keyed hash.
 
-// Chosen reports whether d is "host", "header:NAME" or "path:NAME", or a misspelling that begins like one.
+// Chosen reports whether d is a [route.Choice], or a misspelling that begins like one.
 func (d Dimension) Chosen() bool { return route.Choice(d).Known() }
 
 // Normal returns d in the form that all its spellings have in common.
@@ -32,6 +31,9 @@ func (p *Policy) chosenDimensions() (list []Dimension) {
 	slices.Sort(list)
 	return slices.Compact(list)
 }
+
+// readsChoice reports whether p counts or selects by a value that the caller chooses.
+func (p *Limit) readsChoice() bool { return p.byChoice || p.when != nil }
 
 // strangersChoose reports whether a caller can get a new bucket of p without a new credential.
 func (p *Limit) strangersChoose() bool { return p.byChoice || slices.Contains(p.by, ByAddress) }
@@ -101,29 +103,26 @@ func (d *Decision) denyAmbiguous(group *policyGroup) {
 
 // noteAmbiguous keeps the first problem with a value that p counts by. For counted, see [route.Chosen.Ambiguous].
 func (d *Decision) noteAmbiguous(p *Limit, counted bool) {
-	if !d.selects(p) {
-		return
-	}
-	for _, by := range p.by {
-		d.ambiguous = cmp.Or(d.ambiguous, d.Chosen.Ambiguous(route.Choice(by), counted))
+	if d.ambiguous == nil && !d.Chosen.Assumed && d.covers(p) {
+		_, d.ambiguous = d.reads(p, counted)
 	}
 }
 
-// CountsByHeader reports whether a policy counts by the header with this name, in any spelling.
+// CountsByHeader reports whether a policy counts or selects by the header with this name, in any spelling.
 func (set *Set) CountsByHeader(name string) bool {
 	return slices.ContainsFunc(set.policies.chosen, func(d Dimension) bool { return route.Choice(d).Reads(name) })
 }
 
-// CountsByChoice reports whether the policy with this name counts by a value that the caller chooses.
+// CountsByChoice reports whether the policy with this name counts or selects by a value that the caller chooses.
 func (set *Set) CountsByChoice(policy string) bool {
 	p := set.Configured(policy)
-	return p != nil && p.byChoice
+	return p != nil && p.readsChoice()
 }
 
-// KindValue is the kind of a Subject that is a host, a header's value or a segment of the path.
+// KindValue is the kind of a Subject that is a value that callers choose.
 const KindValue = "value"
 
-// cutValue splits "host:VALUE", "header:NAME=VALUE" or "path:NAME=VALUE". ok is false for any other text.
+// cutValue splits "host:VALUE", or a text such as "header:NAME=VALUE". ok is false for any other text.
 func cutValue(text string) (d Dimension, value string, ok bool) {
 	if host, found := strings.CutPrefix(text, route.ChoiceHost+":"); found {
 		return route.ChoiceHost, host, true
@@ -133,7 +132,7 @@ func cutValue(text string) (d Dimension, value string, ok bool) {
 	return d.Normal(), value, found && d.Chosen()
 }
 
-// NamesValue reports whether a text is "host:VALUE", "header:NAME=VALUE" or "path:NAME=VALUE", and a policy counts by that.
+// NamesValue reports whether a text is "host:VALUE" or one such as "header:NAME=VALUE", and a policy depends on that.
 func (set *Set) NamesValue(text string) bool {
 	d, _, ok := cutValue(text)
 	return ok && slices.Contains(set.policies.chosen, d)

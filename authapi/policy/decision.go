@@ -98,7 +98,10 @@ type Decision struct {
 	// Buffers for a bucket's subject. Local variables would escape to the heap.
 	subject []byte
 	address [16]byte
-	text    []byte // buffer for the value of a header
+	text    []byte // buffer for the value of a header, or of a caller's choice
+	// values is the result of Values. valueSpans has each policy's part of it.
+	values     []byte
+	valueSpans [mostCharges][2]int
 }
 
 // Reset empties the decision, so that it keeps neither settings nor a credential alive.
@@ -121,6 +124,7 @@ func (d *Decision) Begin(limits Limits, set *Set, r *Request) {
 	d.priced = false
 	d.waived = nil
 	d.ambiguous = nil
+	d.values = d.values[:0]
 	if d.admission != nil && !d.admission.kept {
 		d.admission.reset()
 	} else {
@@ -230,6 +234,14 @@ func (d *Decision) gatherSet(set *policySet, cost int64) {
 			continue // a free request must neither spend credits nor be refused because there are none
 		}
 		d.add(p, c)
+		if p.byChoice {
+			d.noteValues()
+		}
+	}
+	for _, p := range set.shadow {
+		if p.readsBody {
+			d.selects(p) // which reads the body now. Once the limits are spent, the request could not be judged again
+		}
 	}
 	d.subject = s.buf[:0] // the buffer may have grown
 }

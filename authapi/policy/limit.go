@@ -31,8 +31,8 @@ const (
 	policyRegistration = policyAnonymous + ".registration"
 )
 
-// Dimension is what a policy tells requests apart by. Besides the constants, it can be a value that the caller chooses: "host",
-// "header:NAME", or "path:NAME" for the segment {NAME} of a route.
+// Dimension is what a policy tells requests apart by. Besides the constants, it can be a value that the caller chooses: a
+// [route.Choice].
 type Dimension string
 
 // The dimensions.
@@ -82,6 +82,8 @@ type Policy struct {
 	Environments []string
 	// Methods are in capitals; empty for all. GET includes HEAD. A request whose method is not known is counted.
 	Methods []string
+	// When has the values that a request must have, all of them. A final "*" makes one a prefix.
+	When map[Dimension][]string
 	// PlanLimits replace Rule.Limit for some plans. The buckets are the same, so a change of the plan keeps what was spent.
 	PlanLimits map[string]int64
 	// Refund lists the statuses for which the units are given back, such as "429" or "5xx": an upstream's, and the gateway's 502 and 504.
@@ -124,6 +126,9 @@ type Limit struct {
 	// Only configured policies have the fields below.
 	by            []Dimension // in the order of dimensions
 	byChoice      bool        // the caller chooses one of by
+	when          []route.Condition
+	whenText      string
+	readsBody     bool // for by or when
 	layers        []string
 	routes        []string
 	parents       route.Parents
@@ -229,6 +234,8 @@ func newConfigured(from Policy, index int) *Limit {
 	p.plans = from.Plans
 	p.environments = from.Environments
 	p.methods = from.Methods
+	p.when, p.whenText = from.conditions(), from.whenText()
+	p.readsBody = slices.ContainsFunc(from.Choices(), func(d Dimension) bool { return route.Choice(d).InBody() })
 	p.Shadow = from.Shadow
 	p.Charge = from.Charge
 	p.advance = from.Hold
@@ -269,7 +276,7 @@ func emptyOrHas(list []string, name string) bool {
 
 // counts reports whether p counts the requests of a layer, environment, plan ("" for none) and route (nil for none).
 func (p *Limit) counts(layer, environment, plan string, route *route.CompiledRoute) bool {
-	if !emptyOrHas(p.layers, layer) || !emptyOrHas(p.environments, environment) {
+	if !emptyOrHas(p.layers, layer) || !emptyOrHas(p.environments, environment) || (p.when != nil && route == nil) {
 		return false
 	}
 	if len(p.routes) > 0 {
@@ -409,7 +416,7 @@ func (p *Limit) counterOf(s *subjectParts) string {
 // policySet is what counts the requests of one layer, plan and route beside the layer's own policy.
 type policySet struct {
 	enforced, shadow []*Limit
-	byChoice         []*Limit // those of enforced that count by a value that the caller chooses
+	byChoice         []*Limit // those of enforced that count or select by a value that the caller chooses
 	// paidAt is the route of another reading of one request's path, whose quotas and balances were added; nil for none.
 	paidAt *route.CompiledRoute
 }
@@ -510,9 +517,9 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 		for _, wrong := range from.Mistakes(cfg.Plans) {
 			problems = append(problems, fmt.Errorf("policy %s: %s: %s", from.Name, wrong.Field, wrong.Detail))
 		}
-		for _, d := range from.chosenDimensions() {
+		for _, d := range from.Choices() {
 			if err := from.CheckChosen(d, m.Routes()); err != nil {
-				problems = append(problems, fmt.Errorf("policy %s: by: %w", from.Name, err))
+				problems = append(problems, fmt.Errorf("policy %s: %.80s: %w", from.Name, d, err))
 			}
 			p.chosen = append(p.chosen, d)
 		}
@@ -547,7 +554,7 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 		return g
 	}
 	all := func(*Limit) bool { return true }
-	byAddress := func(c *Limit) bool { return slices.Contains(c.by, ByAddress) && !c.byChoice }
+	byAddress := func(c *Limit) bool { return slices.Contains(c.by, ByAddress) && !c.readsChoice() }
 	// A balance by owner refuses a key without an owner, which would otherwise be served for free.
 	forOwnerless := func(c *Limit) bool { return c.IsBalance() || !slices.Contains(c.by, ByOwner) }
 	keysIn := func(environment, plan string) *policyGroup {
@@ -644,13 +651,13 @@ func newPolicyGroup(all []*Limit, routes []*route.CompiledRoute, count func(*Lim
 					continue
 				}
 				set.enforced = append(set.enforced, p)
-				if p.byChoice {
+				if p.readsChoice() {
 					set.byChoice = append(set.byChoice, p)
 				}
 			}
 			slices.SortStableFunc(set.enforced, func(a, b *Limit) int { return chargeOrder(a.Rule) - chargeOrder(b.Rule) })
 		}
-		if len(selected)+1 > MaxCharges && tooMany == nil { // the layer's policy counts too
+		if len(selected) >= MaxCharges && tooMany == nil && mostAtOnce(selected) >= MaxCharges { // the layer's policy counts too
 			tooMany = &TooManyPoliciesError{}
 			if r != nil {
 				tooMany.Route = r.Name

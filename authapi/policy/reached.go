@@ -57,7 +57,7 @@ func (set *Set) countsEverywhere(b *SubjectBucket) bool {
 	if p == nil {
 		return !set.policies.freeRoutes
 	}
-	return len(p.routes) == 0 && len(p.methods) == 0 && b.Route == ""
+	return len(p.routes) == 0 && len(p.methods) == 0 && p.when == nil && b.Route == ""
 }
 
 // breadth ranks a bucket by the callers that share it. A narrower one cannot keep them all from reaching a broader one.

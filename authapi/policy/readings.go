@@ -27,10 +27,16 @@ func (d *Decision) withPayment(group *policyGroup, own *policySet) *policySet {
 	for _, r := range d.Readings {
 		other := group.routes[r.Slot()]
 		if lost := d.paymentsOnlyIn(other, own); lost != nil && d.paymentsOnlyIn(own, other) == nil {
-			return own.with(lost, r)
+			return d.selectedIn(own).with(lost, r)
 		}
 	}
 	return own
+}
+
+// selectedIn returns a set without the policies that do not count the request.
+func (d *Decision) selectedIn(set *policySet) *policySet {
+	spared := func(p *Limit) bool { return !d.selects(p) }
+	return &policySet{enforced: slices.DeleteFunc(slices.Clone(set.enforced), spared), shadow: slices.DeleteFunc(slices.Clone(set.shadow), spared)}
 }
 
 // paymentsOnlyIn returns the quotas and balances that charge the request in one set, and are not in the other.

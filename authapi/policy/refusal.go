@@ -196,7 +196,9 @@ func UnpayableCosts(limits LimitConfig, routes []route.Route) (list []Unpayable)
 				if !emptyOrHas(rule.Environments, environment) {
 					return
 				}
-				replaces := func(p *Limit) bool { return p.counts(layer, environment, plan, at) && rule.Overlaps(p.methods) }
+				replaces := func(p *Limit) bool {
+					return p.counts(layer, environment, plan, at) && rule.Overlaps(p.methods) && p.when == nil
+				}
 				switch {
 				case slices.ContainsFunc(replacements, replaces):
 				case plan == "":

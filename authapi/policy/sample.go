@@ -53,6 +53,7 @@ type Spending struct {
 	Policy, Stored string
 	Rule           limiter.Rule
 	By             []Dimension // the caller must not change it
+	When           string      // the policy's conditions in words, or ""
 	Cost           int64       // if ReadsResponse is true, it is only the advance
 	Prices         *price.List // at the request's route; nil if the policy has none
 	// Basic means that it is the limit of a layer or a plan. OfRoute means that it is a route's anonymous_limit.
@@ -72,7 +73,7 @@ func AppendSpending(list []Spending, d *Decision) []Spending {
 			continue
 		}
 		s := Spending{
-			Policy: p.Name, Stored: p.Stored, Rule: p.Rule, By: p.by, Cost: d.charges[i].Cost, Basic: p.by == nil,
+			Policy: p.Name, Stored: p.Stored, Rule: p.Rule, By: p.by, When: p.whenText, Cost: d.charges[i].Cost, Basic: p.by == nil,
 			Prices: d.pricesOf(p), ReadsResponse: d.readsAnswer(p), Unpayable: d.payer.lacksBalance(p),
 		}
 		s.Tagged = s.Prices != nil && d.awaitsTag(s.Prices)

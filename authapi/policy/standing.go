@@ -101,5 +101,8 @@ func (d *Decision) DryRun() error {
 			return state.ErrUnavailable
 		}
 	}
+	if d.ambiguous != nil {
+		return d.ambiguous
+	}
 	return nil
 }

@@ -53,6 +53,8 @@ type Note struct {
 	Bucket          limiter.BucketID // of Policy
 	Quota           limiter.QuotaID  // of Policy; zero if it is a rate
 	Cost            int64            // under Policy
+	Values          [112]byte        // that Policy counts by, as in requestlog.Record
+	ValuesLen       int
 	Address         netip.Addr
 	IPv6Prefix      int // by which Address counts; 0 for the default
 	Principal       credential.Principal
@@ -275,6 +277,7 @@ type Refusal struct {
 	Code           string `json:"code"`
 	Detail         string `json:"detail"`
 	Policy         string `json:"policy"`
+	Values         string `json:"values"` // as in Note
 	Route          string `json:"route"`
 	Address        string `json:"address"`
 	KeyID          string `json:"key_id"`
@@ -303,6 +306,7 @@ func (m *Memory) Find(f Filter) []Refusal {
 		r := Refusal{
 			At: web.FormatTime(n.At), RequestID: string(n.ID[:n.IDLen]), Status: n.Status, Code: n.Code, Detail: strings.ToValidUTF8(n.Detail, "?"),
 			Policy: n.Policy, Route: n.route(), Millis: n.At, Bucket: n.Bucket, Quota: n.Quota, Cost: n.Cost,
+			Values: strings.ToValidUTF8(string(n.Values[:n.ValuesLen]), ""),
 			Issuer: n.issuer(), ForeignOrganization: n.foreignOrganization(), Setting: string(n.Setting), Terms: n.Terms.Unpack(),
 		}
 		r.OrganizationID, r.KeyID, r.UserID = n.sender()

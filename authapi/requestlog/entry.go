@@ -64,7 +64,7 @@ type Entry struct {
 	Bytes        int64 // of the answer's body
 
 	// These may refer to the request's memory. Method, Host and Path are as the client sent them.
-	ID, Method, Host, Path []byte
+	ID, Method, Host, Path, Values []byte
 
 	Route, Code, Upstream                string
 	KeyID, UserID, OrganizationID, Owner string
@@ -87,7 +87,7 @@ func (e *Entry) Clone() Entry {
 	c := *e
 	c.ID, c.Method, c.Host, c.Path = bytes.Clone(e.ID), bytes.Clone(e.Method), bytes.Clone(e.Host), bytes.Clone(e.Path)
 	c.RefusedBy, c.ShadowRefusedBy = slices.Clone(e.RefusedBy), slices.Clone(e.ShadowRefusedBy)
-	c.Costs, c.encoded = slices.Clone(e.Costs), nil
+	c.Costs, c.Values, c.encoded = slices.Clone(e.Costs), bytes.Clone(e.Values), nil
 	return c
 }
 
@@ -136,6 +136,7 @@ const (
 	textOwner
 	textIssuer
 	textTerms
+	textValues
 	texts
 )
 
@@ -164,7 +165,7 @@ func (e *Entry) encode() []byte {
 	for _, text := range [...]string{e.Route, e.Code, e.Upstream, e.KeyID, e.UserID, e.OrganizationID, e.Owner, e.Issuer} {
 		b = appendText(b, text)
 	}
-	b = appendText(b, e.Terms.encoded())
+	b = appendText(appendText(b, e.Terms.encoded()), e.Values)
 	b = appendList(appendList(b, e.RefusedBy), e.ShadowRefusedBy)
 	for i := range e.Costs {
 		c := &e.Costs[i]

@@ -31,6 +31,7 @@ type Record struct {
 	Issuer          string   `json:"issuer,omitempty"` // of UserID, unless that is this cluster; releases up to 0.10.0 omit it
 	OrganizationID  string   `json:"organization_id,omitempty"`
 	Owner           string   `json:"owner,omitempty"`
+	Values          string   `json:"values,omitempty"` // that the caller has chosen, and policies count by
 	RefusedBy       []string `json:"refused_by,omitempty"`
 	ShadowRefusedBy []string `json:"shadow_refused_by,omitempty"` // the shadow policies that would have refused it
 	Costs           []Cost   `json:"costs,omitempty"`
@@ -53,7 +54,7 @@ func (s *stored) record() Record {
 		Status: s.status, Code: text(textCode), DurationMS: float64(s.duration.Microseconds()) / 1000,
 		Bytes: s.bytes, Upstream: text(textUpstream), Setting: strings.ToValidUTF8(string(s.setting), ""),
 		KeyID: text(textKey), UserID: text(textUser), OrganizationID: text(textOrganization), Owner: text(textOwner),
-		Issuer: text(textIssuer), Terms: decodeTerms(s.texts[textTerms]),
+		Issuer: text(textIssuer), Values: text(textValues), Terms: decodeTerms(s.texts[textTerms]),
 	}
 	if client := s.client(); client.IsValid() {
 		r.Client = client.String()

@@ -41,7 +41,7 @@ func plainHost(host []byte) []byte {
 	if len(host) > maxHost || !web.PlainHost(host) {
 		return nil
 	}
-	if hasLongPart(host, '.') && holdsCode(host) {
+	if hasLongPart(host, '.') && HoldsCode(host) {
 		return nil
 	}
 	return host
@@ -63,7 +63,7 @@ func appendPath(b, path []byte) []byte {
 	}
 	most := len(b) + maxPath
 	for segment := range bytes.SplitSeq(path[1:], []byte("/")) {
-		if holdsCode(segment) {
+		if HoldsCode(segment) {
 			segment = []byte(hidden)
 		}
 		if len(b)+1+len(segment) > most {
@@ -86,8 +86,8 @@ func hasLongPart(text []byte, separator byte) bool {
 	return false
 }
 
-// holdsCode reports whether a segment may hold a secret. Titles and UUIDs do not count, because people look for requests by them.
-func holdsCode(segment []byte) bool {
+// HoldsCode reports whether a segment may hold a secret. Titles and UUIDs do not count, because people look for requests by them.
+func HoldsCode(segment []byte) bool {
 	return len(segment) >= shortestCode && (holdsLongCode(segment) || holdsShortCode(segment))
 }
 

@@ -100,6 +100,22 @@ func (r *Scanner) Quoted() (s []byte, ok bool) {
 	return nil, false
 }
 
+// skipQuoted is Quoted without the text, which may be an image of many megabytes.
+func (r *Scanner) skipQuoted() bool {
+	if !r.Take('"') {
+		return false
+	}
+	for kept := len(r.Text); ; r.Text = r.Text[:kept] {
+		at, body := r.At, r.Body
+		for at < len(body) && body[at] != '"' && body[at] != '\\' && body[at] >= ' ' {
+			at++
+		}
+		if r.At = at; at == len(body) || body[at] != '\\' || !r.escape() {
+			return r.Take('"')
+		}
+	}
+}
+
 // escape reads an escape into r.Text.
 func (r *Scanner) escape() bool {
 	if r.At+1 >= len(r.Body) {
@@ -170,9 +186,10 @@ func (r *Scanner) List(begin, end byte, item func() bool) bool {
 }
 
 // Skip passes over any value that is nested less than 32 deep.
-func (r *Scanner) Skip() bool { return r.skip(32) }
+func (r *Scanner) Skip() bool { return r.SkipWithin(32) }
 
-func (r *Scanner) skip(depth int) (ok bool) {
+// SkipWithin passes over any value that is nested less than so deep.
+func (r *Scanner) SkipWithin(depth int) (ok bool) {
 	r.Space()
 	if r.At == len(r.Body) || depth == 0 {
 		return false
@@ -180,14 +197,12 @@ func (r *Scanner) skip(depth int) (ok bool) {
 	switch r.Body[r.At] {
 	case '{':
 		return r.List('{', '}', func() bool {
-			r.Space()
-			_, ok := r.Quoted()
-			return ok && r.Token(':') && r.skip(depth-1)
+			return r.skipQuoted() && r.Token(':') && r.SkipWithin(depth-1)
 		})
 	case '[':
-		return r.List('[', ']', func() bool { return r.skip(depth - 1) })
+		return r.List('[', ']', func() bool { return r.SkipWithin(depth - 1) })
 	case '"':
-		_, ok = r.Quoted()
+		ok = r.skipQuoted()
 	case 't', 'f', 'n':
 		ok = r.Word("true") || r.Word("false") || r.Word("null")
 	default:

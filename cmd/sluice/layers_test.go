@@ -77,6 +77,7 @@ var layers = []area{
 			"edge/callers edge/conn credential policy/advice usage/period",
 			"apiconfig policy",
 			"cluster edge/identity operator/importfile issuer account/password policy/route requestlog",
+			"policy/param",
 			"internal/header internal/mail internal/mail/mailtest internal/waiting",
 			"console console/renew gubernatorpb account/hashworker histogram usage/meter policy/price internal/queue duration openapi textfile tick warning web",
 		},

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -16,7 +17,18 @@ import (
 	"sluice/node/tomlfile"
 )
 
-// This file checks the policies that count by a value that the caller chooses: the host, a header, or a segment of the path.
+// This file checks the policies that count or select by a value that the caller chooses, such as the host or a header.
+
+// conditions returns the policy's when.
+func (p *PolicyConfig) conditions() (when map[policy.Dimension][]string) {
+	for what, values := range p.When {
+		if when == nil {
+			when = map[policy.Dimension][]string{}
+		}
+		when[policy.Dimension(what)] = slices.Clone(values)
+	}
+	return when
+}
 
 // byChoice reports whether the policy counts by such a value.
 func (p *PolicyConfig) byChoice() bool {
@@ -53,13 +65,17 @@ func (v *validator) chosen(policies []policy.Policy, list []route.Route) {
 		return // the invalid route is reported separately
 	}
 	for i, p := range policies {
-		for j, d := range p.By {
-			if !d.Chosen() {
+		for j, d := range slices.Concat(p.By, slices.Sorted(maps.Keys(p.When))) {
+			key := fmt.Sprintf("limits.policies[%d].by[%d]", i, j)
+			if j >= len(p.By) {
+				key = fmt.Sprintf("limits.policies[%d].when", i)
+			}
+			if !d.Chosen() || j >= len(p.By) && route.Choice(d).Check() != nil { // reported with the policy's other mistakes
 				continue
 			}
 			err := cmp.Or(p.CheckChosen(d, m.Routes()), route.Choice(d).CheckReserved(v.c.claimHeaders()))
 			if err != nil {
-				v.fail(fmt.Sprintf("limits.policies[%d].by[%d]", i, j), "%v", err)
+				v.fail(key, "%v", err)
 			}
 		}
 	}
@@ -90,6 +106,44 @@ func (c *Config) plainDimension(choice route.Choice) (plain policy.Dimension, ow
 	return "", false
 }
 
+// unseenFindings says where the i-th policy needs a value that a node cannot see, so that requests are refused.
+func (c *Config) unseenFindings(i int, p *policy.Policy, all []*route.CompiledRoute) (found []Finding) {
+	var checked, sockets []string
+	for _, r := range all {
+		switch {
+		case p.Shadow || !policy.HasRoute(p, r.Name):
+		case r.Upstreams == nil:
+			checked = append(checked, r.Name)
+		case r.Settings.MaxWebSockets > 0 && (&route.Methods{Sent: []byte(http.MethodGet)}).Among(p.Methods):
+			sockets = append(sockets, r.Name)
+		}
+	}
+	for _, d := range p.Choices() {
+		add := func(names []string, cause, cure string) {
+			if len(names) > 0 {
+				needs := fmt.Sprintf("limits.policies[%d] (%s) needs %s, so at %s ", i, p.Name, d, strings.Join(names[:min(len(names), 10)], ", "))
+				found = append(found, finding.New(fmt.Sprintf("limits.policies[%d]", i), needs+cause, cure))
+			}
+		}
+		const narrow = "leave such routes out of the policy's routes"
+		_, own := c.plainDimension(route.Choice(d))
+		selects := slices.ContainsFunc(slices.Collect(maps.Keys(p.When)), func(what policy.Dimension) bool { return what.Normal() == d })
+		switch kind, _ := route.Choice(d).Cut(); {
+		case kind == route.ChoiceJSON:
+			add(checked, "every check is refused: only the gateway sees a body", "give them an upstream, or "+narrow)
+			add(sockets, "every WebSocket is refused: Sluice does not read its messages", `set methods = ["POST"] in the policy to let them pass uncounted, or websocket = false in the route`)
+		case kind == route.ChoiceQuery, selects && kind == route.ChoicePath:
+			add(checked, "keys/verify refuses every request: it has no URL", "a proxy's check works; for services, "+narrow)
+		case !selects, own, route.Choice(d).Reserved():
+		case kind == route.ChoiceHeader:
+			add(checked, "a check without that header is refused: a proxy may have hidden it", "let every client send it, or "+narrow)
+		default:
+			add(checked, "a check is refused unless its proxy names the site: a client can choose its Host", "send X-Forwarded-Site, or "+narrow)
+		}
+	}
+	return found
+}
+
 // chosenFindings says where all requests may lack a policy's value, and so share one counter, and where the value is not the caller's.
 func (c *Config) chosenFindings() (found []Finding) {
 	limits, err := c.apiLimits()
@@ -101,6 +155,7 @@ func (c *Config) chosenFindings() (found []Finding) {
 		return nil
 	}
 	for i, p := range limits.Policies {
+		found = append(found, c.unseenFindings(i, &p, m.Routes())...)
 		for _, d := range p.By {
 			add := func(cause, cure string) {
 				counts := fmt.Sprintf("limits.policies[%d] (%s) counts by %s", i, p.Name, d)

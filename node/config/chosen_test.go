@@ -32,7 +32,17 @@ func TestSettings_LimitsThatARouteChooses(t *testing.T) {
 		{text: policy(`"header:Host"`, rate) + openRoute, problem: `by[0]: want "host" instead`},
 		{text: policy(`"host:a.example"`, rate) + openRoute, problem: `by[0]: want "host" without a name`},
 		{text: policy(`"header:a-b", "header:A_B"`, rate) + openRoute, problem: "by[1]: header:A_B is in the list twice"},
-		{text: policy(`"query:a"`, rate) + openRoute, problem: "by[0]: want one of"},
+		{text: policy(`"cookie:a"`, rate) + openRoute, problem: "by[0]: want one of"},
+		{text: policy(`"json:messages.0.role"`, rate) + openRoute, problem: "by[0]: want names with dots"},
+		{text: policy(`"json:$.model"`, rate) + openRoute, problem: "by[0]: want names with dots"},
+		{text: policy(`"query:"`, rate) + openRoute, problem: "by[0]: want a parameter's name"},
+		{text: policy(`"json:model"`, "limit = 5\nwindow = \"week\"") + openRoute, problem: "window: a caller chooses json:model"},
+		{text: policy(`"key"`, rate+"\nwhen = { model = \"a\" }") + openRoute, problem: `when: "model": want "host"`},
+		{text: policy(`"key"`, rate+"\nwhen = { \"json:a\" = [] }") + openRoute, problem: "want a text, or a list"},
+		{text: policy(`"key"`, rate+"\nwhen = { \"json:a\" = \"*-pro\" }") + openRoute, problem: "a * can only end a value"},
+		{text: policy(`"key"`, rate+"\nwhen = { host = \"a.example:443\" }") + openRoute, problem: "without a port"},
+		{text: policy(`"key"`, rate+"\nwhen = { \"path:id\" = 1 }") + openRoute, problem: "when: no route of the policy has the segment {id}"},
+		{text: policy(`"check"`, rate+"\nwhen = { host = \"a\" }") + openRoute, problem: "when: means nothing"},
 		{text: policy(`"host", "key"`, "limit = 5\nwindow = \"week\"") + openRoute, problem: "window: a caller chooses host"},
 		{text: policy(`"host"`, "limit = 5\nwindow = \"year\"") + openRoute, problem: "window: a caller chooses host"},
 		{text: policy(`"host"`, `algorithm = "balance"`) + openRoute, problem: "by: a caller chooses host"},
@@ -130,6 +140,29 @@ func TestPolicies_ByAHeaderThatCallersLack(t *testing.T) {
 		got := strings.Join(finding.Texts(live.Config.chosenFindings()), "\n")
 		if strings.Contains(got, "without that header share one counter") != test.shared {
 			t.Errorf("%+v: got %q", test, got)
+		}
+	}
+}
+
+func TestSettings_ValuesThatANodeCannotSeeAreNamed(t *testing.T) {
+	t.Parallel()
+	const route, gateway = "[[routes]]\nname = \"in\"\npath = \"/in\"\nrules = [{ methods = [\"*\"] }]\n", "upstream = \"http://127.0.0.1:9000\"\n"
+	for _, test := range []struct{ policy, route, note string }{
+		{`by = ["json:model"]`, gateway, ""},
+		{`by = ["json:model"]`, "", "every check is refused"},
+		{`by = ["json:model"]` + "\nshadow = true", "", ""},
+		{`by = ["json:model"]`, gateway + "websocket = true", "every WebSocket is refused"},
+		{`by = ["query:q"]`, "", "keys/verify refuses"},
+		{`by = ["key"]` + "\n" + `when = { "header:X-Tier" = "free" }`, "", "without that header is refused"},
+		{`by = ["key"]` + "\n" + `when = { host = ["a.example"] }`, "", "names the site"},
+	} {
+		live, err := Default().WithSettings("s.toml", "[[limits.policies]]\nname = \"p\"\nlimit = 5\nwindow = \"1m\"\n"+test.policy+"\n"+route+test.route)
+		if err != nil {
+			t.Fatal(err)
+		}
+		notes := strings.Join(finding.Texts(live.Config.chosenFindings()), "\n")
+		if live.Level() != 16 || !strings.Contains(notes, test.note) || (notes == "") != (test.note == "") {
+			t.Errorf("%+v: got level %d and the notes %q", test, live.Level(), notes)
 		}
 	}
 }

@@ -25,6 +25,7 @@ const (
 	byChoiceLevel         = state.Level8  // "host", "header:NAME" or "path:NAME" in by
 	relativePathLevel     = state.Level10 // a path that starts at the configuration's directory
 	byClaimLevel          = state.Level11 // "header:X-Auth-…" in by
+	byParameterLevel      = state.Level16 // "query:NAME" or "json:PATH" in by
 	checkPlansLevel       = state.Level16 // plan_limits in a policy for checks
 )
 
@@ -78,6 +79,9 @@ func (c *Config) limitValuesLevel() uint64 {
 		}
 		if slices.ContainsFunc(p.By, func(d string) bool { return route.Choice(d).Reserved() }) {
 			level = max(level, byClaimLevel)
+		}
+		if slices.ContainsFunc(p.By, func(d string) bool { return route.Choice(d).IsParameter() }) {
+			level = max(level, byParameterLevel)
 		}
 		if slices.Contains(p.By, string(authapi.ByCheck)) && len(p.PlanLimits) > 0 {
 			level = max(level, checkPlansLevel)

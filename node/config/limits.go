@@ -269,6 +269,7 @@ func (c *Config) apiLimits() (authapi.LimitConfig, error) {
 			},
 		}
 		policy.OriginalName = p.OriginalName
+		policy.When = p.conditions()
 		for _, by := range p.By {
 			policy.By = append(policy.By, authapi.Dimension(by))
 		}

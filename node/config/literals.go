@@ -86,6 +86,9 @@ func (c *Config) eachLiteral(fn func(key string, kind literalKind, values ...str
 		key := fmt.Sprintf("limits.policies[%d]", i)
 		fn(key+".methods", c.literalMethod(p.Methods), p.Methods...)
 		fn(key+".by", literalName, p.By...)
+		for _, what := range slices.Sorted(maps.Keys(p.When)) {
+			fn(key+".when", prefixOf(literalText), p.When[what]...)
+		}
 		fn(key+".cost_header", literalName, p.CostHeader)
 		fn(key+".cost_fields", literalFields, p.CostFields...)
 		for j, row := range p.Prices {

@@ -200,6 +200,9 @@ func (c *Config) fillEntries() {
 		p.CostPerMillion = append([]int64(nil), p.CostPerMillion...)
 		p.CostFields, p.Environments = append([]string(nil), p.CostFields...), append([]string(nil), p.Environments...) // empty is nil
 		p.Methods, p.Refund, p.NotifyAt = append([]string(nil), p.Methods...), append([]string(nil), p.Refund...), append([]int64(nil), p.NotifyAt...)
+		if p.When = maps.Clone(p.When); len(p.When) == 0 {
+			p.When = nil
+		}
 		if p.PlanLimits = maps.Clone(p.PlanLimits); len(p.PlanLimits) == 0 {
 			p.PlanLimits = nil
 		}

@@ -24,6 +24,8 @@ type PolicyConfig struct {
 	Plans        []string `toml:"plans" level:"1"`        // names of [plans], or "none"; empty: all
 	Environments []string `toml:"environments" level:"5"` // "live", "test"; empty: both
 	Methods      []string `toml:"methods" level:"5"`      // in capitals; empty: all
+	// When has the values that a request must have, by a choice such as "json:params.name".
+	When map[string]tomlfile.Scalars `toml:"when" level:"16"`
 	RuleConfig
 	PlanLimits map[string]int64 `toml:"plan_limits" level:"5"` // in place of Limit, by the name of the plan
 	Refund     []string         `toml:"refund" level:"5"`      // statuses of the upstream or the gateway, such as "5xx"
@@ -119,7 +121,7 @@ const maxPolicies = 64
 
 // What a policy may count by and which layers it may name, in the words of the configuration.
 var (
-	policyDimensions = []string{"address", "key", "owner", "user", "organization", "route", "host", "header:NAME", "path:NAME", "check", "descriptor"}
+	policyDimensions = []string{"address", "key", "owner", "user", "organization", "route", "host", "header:NAME", "path:NAME", "query:NAME", "json:PATH", "check", "descriptor"}
 	policyLayers     = []string{"anonymous", "api_key", "user"}
 	// policyNames are reserved for built-in policies. Names that begin with guardPrefix are reserved for sign-ins.
 	policyNames = []string{"anonymous", "api_key", "user", "documents", "check", "descriptor", "gubernator"}

@@ -5,6 +5,8 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
+	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -12,13 +14,14 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"sluice/authapi/internal/header"
+	"sluice/authapi/policy/param"
 	"sluice/authapi/web"
 )
 
 // This file reads the values that a caller chooses and a policy can count by. Spellings that an application may take for the same
 // value must give the same bytes, or each spelling would bring a new limit.
 
-// Choice names a value that a caller chooses: "host", "header:NAME" or "path:NAME".
+// Choice names a value that a caller chooses: "host", "header:NAME", "path:NAME", "query:NAME" or "json:PATH".
 type Choice string
 
 // The kinds of a Choice.
@@ -26,6 +29,8 @@ const (
 	ChoiceHost   = "host"
 	ChoiceHeader = "header"
 	ChoicePath   = "path"
+	ChoiceQuery  = "query"
+	ChoiceJSON   = "json"
 )
 
 // Cut returns the parts before and after the colon.
@@ -37,8 +42,25 @@ func (c Choice) Cut() (kind, name string) {
 // Known reports whether c begins with one of the kinds. [Choice.Check] looks at the rest.
 func (c Choice) Known() bool {
 	kind, _ := c.Cut()
-	return kind == ChoiceHost || kind == ChoiceHeader || kind == ChoicePath
+	return kind == ChoiceHost || kind == ChoiceHeader || kind == ChoicePath || c.IsParameter()
 }
+
+// IsParameter reports whether c names a value in the query or in the body.
+func (c Choice) IsParameter() bool {
+	kind, _ := c.Cut()
+	return kind == ChoiceQuery || kind == ChoiceJSON
+}
+
+// InBody reports whether c names a value in the body.
+func (c Choice) InBody() bool { return strings.HasPrefix(string(c), ChoiceJSON+":") }
+
+var (
+	queryName = regexp.MustCompile(`^[^\s\pC&=;#%+]{1,128}$`)
+	// A name in a path may not look like an index or a pattern of JSONPath, which would silently match nothing.
+	jsonPath = regexp.MustCompile(`^` + jsonName + `(\.` + jsonName + `){0,15}$`)
+)
+
+const jsonName = `\$?[^\s\pC\d.$*=\[\]][^\s\pC.*=\[\]]{0,63}`
 
 // Check returns what is wrong with a Choice of a known kind.
 func (c Choice) Check() error {
@@ -51,6 +73,10 @@ func (c Choice) Check() error {
 		return fmt.Errorf(`want "host" instead of %q, so that all spellings of a host count together`, c)
 	case kind == ChoicePath && !parameterSegment.MatchString("{"+name+"}"):
 		return fmt.Errorf(`want the name of a segment after the colon, as in "path:tenant" for the path "/t/{tenant}", not %.80q`, c)
+	case kind == ChoiceQuery && !queryName.MatchString(name):
+		return fmt.Errorf(`want a parameter's name after the colon, as in "query:q", not %.80q`, c)
+	case kind == ChoiceJSON && !jsonPath.MatchString(name):
+		return fmt.Errorf(`want names with dots between them after the colon, as in "json:params.name", not %.80q: a path leads through objects only`, c)
 	}
 	return nil
 }
@@ -98,13 +124,32 @@ type OwnHeaders interface {
 	Append(b []byte, name string) []byte
 }
 
+// Body has the values in a request's body.
+type Body interface {
+	// Value returns the value at a path. The first call may wait for the client. Without must, a long body is not read, and is unclear.
+	Value(path string, must bool) param.Value
+}
+
+// source says who tells of a request, and so how much of it this node sees.
+type source uint8
+
+const (
+	fromService source = iota // it names only a route and a method
+	fromProxy
+	fromClient
+)
+
 // Chosen has the parts of a request that hold its caller's choices. Its bytes are the request's. The zero value has no values.
 type Chosen struct {
-	Own OwnHeaders // nil for none
+	Own  OwnHeaders // nil for none
+	Body Body       // nil unless the gateway has the request
+	// Assumed means that the request is made up, or repeated from its record. It is taken to meet every condition.
+	Assumed bool
 
-	host, told, path []byte // as in Request
-	header           *header.Request
-	joined           bool // as in Request
+	source                        source
+	host, told, path, query, site []byte // as in Request
+	header                        *header.Request
+	joined                        bool // as in Request
 	// hostMatters means that host has selected the route, or goes to the upstream. Otherwise the application knows only told.
 	hostMatters bool
 	vague       bool // as in place
@@ -114,6 +159,10 @@ type Chosen struct {
 // chosen returns the choices of a request whose path belongs to p.
 func (q *Request) chosen(p *place) Chosen {
 	c := Chosen{host: q.Host, told: q.Told, path: q.Path, header: q.Client, joined: q.Joined, vague: p.vague}
+	c.query, c.site, c.source = q.Query, q.Site, fromClient
+	if q.Described {
+		c.source = fromProxy
+	}
 	if r := p.route; r != nil {
 		c.hostMatters = r.host != "" || r.Settings.PreserveHost
 		c.scriptAt = r.scriptAt
@@ -133,6 +182,10 @@ func (r *CompiledRoute) Choosing(what Choice, value string) *Chosen {
 		sent.Set(name, value)
 		c.header = new(header.Request)
 		c.header.Read(&sent)
+	case kind == ChoiceQuery:
+		c.query = []byte(url.Values{name: {value}}.Encode())
+	case kind == ChoiceJSON:
+		c.Body = onlyValue(value)
 	default:
 		path := strings.Replace(cmp.Or(r.withSegment(name), r).Path, "{"+name+"}", value, 1)
 		c.path = []byte(strings.NewReplacer("{", "", "}", "").Replace(path))
@@ -140,16 +193,31 @@ func (r *CompiledRoute) Choosing(what Choice, value string) *Chosen {
 	return c
 }
 
-// Ambiguous returns a 400 if the request has more than one value for what, and otherwise nil. The application could read one
-// value while another is counted. counted is false if the policy applies to the route of the request as it came, but not to the route
-// that counts it. The problem never quotes a value.
-func (c *Chosen) Ambiguous(what Choice, counted bool) *web.Problem {
+// onlyValue is a Body that has this text at every path.
+type onlyValue string
+
+// Value implements Body.
+func (v onlyValue) Value(string, bool) param.Value { return param.Value{Text: []byte(v), Given: true} }
+
+// Ambiguous returns a problem if the request has more than one value for what, or one that this node cannot see. The application could
+// read one value while another is counted. counted is false if the policy applies to the route of the request as it came, but not to the
+// route that counts it. must is as in [Body]. The problem never quotes a value.
+func (c *Chosen) Ambiguous(what Choice, counted, must bool) *web.Problem {
 	detail := ""
 	kind, name := what.Cut()
 	needsRoute := kind == ChoicePath || !counted
 	switch {
 	case c.vague && needsRoute:
 		detail = "the path has a broken character before a slash, so it is unclear which limit counts it: encode the path as UTF-8"
+	case kind == ChoiceJSON && c.Body == nil:
+		return unseen(what, "only the gateway sees a body: send the request through it")
+	case kind == ChoiceJSON:
+		return c.Body.Value(name, must).Unclear
+	case kind == ChoiceQuery && c.source == fromService:
+		return unseen(what, "a service's check has no URL: send the request through the gateway or a proxy")
+	case kind == ChoiceQuery:
+		var room [256]byte
+		return param.InQuery(room[:0], c.query, name).Unclear
 	case kind == ChoiceHost:
 		detail = c.hostProblem()
 	case kind == ChoiceHeader && !c.isOwn(name):
@@ -164,18 +232,32 @@ func (c *Chosen) Ambiguous(what Choice, counted bool) *web.Problem {
 // Append appends the request's value in normal form, or nothing if the request has none. r is the route that counts the request.
 // Append allocates nothing.
 func (c *Chosen) Append(b []byte, what Choice, r *CompiledRoute) []byte {
-	switch kind, name := what.Cut(); kind {
-	case ChoiceHost:
-		return appendFolded(b, HostOnly(c.askedHost()))
-	case ChoiceHeader:
-		if c.isOwn(name) {
-			return c.Own.Append(b, name)
+	b, _ = c.value(b, what, r)
+	return b
+}
+
+// value is Append that also reports whether the request has the value, which may be empty.
+func (c *Chosen) value(b []byte, what Choice, r *CompiledRoute) (_ []byte, given bool) {
+	start := len(b)
+	switch kind, name := what.Cut(); {
+	case kind == ChoiceHost:
+		b = appendFolded(b, HostOnly(c.askedHost()))
+	case kind == ChoicePath:
+		b = r.appendSegment(b, c.path, c.scriptAt, name)
+	case kind == ChoiceHeader && c.isOwn(name):
+		b = c.Own.Append(b, name)
+	case kind == ChoiceHeader:
+		value, lines := c.headerValue(name)
+		return append(b, value...), lines > 0
+	case kind == ChoiceQuery:
+		if v := param.InQuery(b, c.query, name); v.Unclear == nil {
+			return v.Text, v.Given
 		}
-		value, _ := c.headerValue(name)
-		return append(b, value...)
-	default:
-		return r.appendSegment(b, c.path, c.scriptAt, name)
+	case c.Body != nil && !c.Assumed:
+		v := c.Body.Value(name, false)
+		return append(b, v.Text...), v.Given
 	}
+	return b, len(b) > start
 }
 
 func (c *Chosen) isOwn(name string) bool { return c.Own != nil && c.Own.Has(name) }
@@ -202,9 +284,9 @@ func (c *Chosen) hostProblem() string {
 }
 
 func (c *Chosen) headerProblem(name string) string {
-	value, repeated := c.headerValue(name)
+	value, lines := c.headerValue(name)
 	switch {
-	case repeated:
+	case lines > 1:
 		return "the header " + name + " occurs more than once, and a limit counts by it: send it once"
 	case len(value) > 0 && c.endsHere(name):
 		return "Connection names the header " + name + ", and a limit counts by it: remove it from Connection"
@@ -226,12 +308,11 @@ func (c *Chosen) endsHere(name string) bool {
 	return false
 }
 
-// headerValue returns the value of a header in any spelling of its name, and reports whether there are several.
-func (c *Chosen) headerValue(name string) (value []byte, repeated bool) {
+// headerValue returns the value of a header in any spelling of its name, and on how many lines it came.
+func (c *Chosen) headerValue(name string) (value []byte, lines int) {
 	if c.header == nil {
-		return nil, false
+		return nil, 0
 	}
-	lines := 0
 	for _, line := range c.header.Lines() {
 		if web.SameName(line.Name, name) {
 			value = line.Value
@@ -239,8 +320,10 @@ func (c *Chosen) headerValue(name string) (value []byte, repeated bool) {
 		}
 	}
 	// Envoy puts a bare comma between the lines that it joins. Clients usually write a space after a comma.
-	wasJoined := c.joined && bytes.Count(value, []byte(",")) > bytes.Count(value, []byte(", "))
-	return value, lines > 1 || wasJoined
+	if c.joined {
+		lines += bytes.Count(value, []byte(",")) - bytes.Count(value, []byte(", "))
+	}
+	return value, lines
 }
 
 // HasSegment reports whether the route's path has the segment {name}, or an ancestor's path has.

@@ -19,6 +19,8 @@ type Request struct {
 	Told []byte
 	// Client holds the client's headers.
 	Client *header.Request
+	// Described means that a proxy tells of the request. It shows no body, and may hide a header.
+	Described bool
 	// Joined means that a proxy has joined the lines of each repeated header in Client, as Envoy does.
 	Joined bool
 	// Open means that a request that no route covers may pass.

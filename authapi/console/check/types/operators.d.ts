@@ -96,6 +96,7 @@ interface RequestRecord {
   owner?: string;
   refused_by?: string[];
   shadow_refused_by?: string[];
+  values?: string;
   setting?: string;
   costs?: { policy: string; units?: number; basis: string }[];
 }

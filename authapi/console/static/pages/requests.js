@@ -80,6 +80,7 @@ export const recordCard = (r) => card('The request', facts({
   Request: target(r),
   Response: [statusTag(r), small(outcome(r))],
   Setting: r.setting && code(r.setting),
+  'Counted by': r.values && isolated(r.values),
   'Shadow policies that would refuse it': r.shadow_refused_by?.join(', '),
   Ended: [time(r.time), small(`on ${r.node}, after ${duration((r.duration_ms ?? 0) / 1000)}`)],
   From: [caller(r), small(r.client)],

@@ -162,7 +162,7 @@ export const refusalTable = (e, most) => table('Refusals', e.refusals.slice(0, m
 export const missingNodes = (e) => e.missing_nodes.length > 0 && note(`No response from ${isOperator() ? e.missing_nodes.join(', ') : 'a part of the service'}. What happened there is missing.`, 'warn');
 
 /** @param {Explanation['refusals'][0]} r */
-const cause = (r) => (r.policy ? `stopped by the limit “${r.policy}”${r.detail ? `: ${r.detail}` : ''}` : r.detail || r.code);
+const cause = (r) => (r.policy ? `stopped by the limit “${r.policy}”${r.values ? ` for ${r.values}` : ''}${r.detail ? `: ${r.detail}` : ''}` : r.detail || r.code);
 
 /** Whether a service or a proxy has asked about a key of its own. @param {Explanation['refusals'][0]} r */
 const isCheck = (r) => r.code === 'rate_limit_exceeded' && r.status === 200;
@@ -293,7 +293,7 @@ function limitCard(l, e, wait) {
     command: () => shell('sluice', 'limits', 'reset', keyID ?? subject, flag('policy', l.policy), flag('route', l.route)),
     done: () => 'The limit was reset.',
   });
-  return card(`Limit “${l.policy}”${l.route ? ` at ${l.route}` : ''}`, [
+  return card(`Limit “${l.policy}”${l.route ? ` at ${l.route}` : ''}${l.values ? ` for ${l.values}` : ''}`, [
     figures([
       ['Limit', number(l.limit), `per ${period(l)}`],
       ['Used', number(l.used), l.complete ? 'units' : 'units, or more'],

@@ -20,6 +20,11 @@ const (
 	maxBudget   = 64 << 20
 	shares      = 8
 
+	// MaxWhole is the longest body that a budget of whole bodies takes. Model APIs receive up to 50 MB.
+	MaxWhole       = 64 << 20
+	wholeParts     = 4
+	maxWholeBudget = 1 << 30
+
 	blockSize = 16 << 10 // one growing slice would take up to twice its length
 	overhead  = 64 << 10 // of a body: its inflater's window and tables, and its readers
 )
@@ -29,7 +34,7 @@ var ErrFull = errors.New("too many bytes are read ahead")
 
 // Budget is the memory of all buffers. H identifies a holder. It is safe for concurrent use.
 type Budget[H comparable] struct {
-	size int64
+	size, share int64
 
 	mu      sync.Mutex // guards what follows, and the fields of all buffers
 	used    int64
@@ -43,7 +48,15 @@ type holding[H comparable] struct {
 
 // NewBudget returns the budget of a process that may use so many bytes.
 func NewBudget[H comparable](memory int64) *Budget[H] {
-	return &Budget[H]{size: min(max(memory/memoryParts, minBudget), maxBudget), holders: map[H]*holding[H]{}}
+	size := min(max(memory/memoryParts, minBudget), maxBudget)
+	return &Budget[H]{size: size, share: size / shares, holders: map[H]*holding[H]{}}
+}
+
+// NewWholeBudget is NewBudget for bodies of up to MaxWhole. A holder's share always takes one of them.
+func NewWholeBudget[H comparable](memory int64) *Budget[H] {
+	const longest = MaxWhole + blockSize + overhead
+	size := min(max(memory/wholeParts, 2*longest), maxWholeBudget)
+	return &Budget[H]{size: size, share: max(size/shares, longest), holders: map[H]*holding[H]{}}
 }
 
 // Buffer holds one body. It is written first, and then read. It counts from its first byte until it is read to its end, or released.
@@ -94,7 +107,7 @@ func (f *Buffer[H]) growLocked() {
 	f.used += more
 	h.used += more
 	b.used += more
-	fits := h.used <= b.size/shares
+	fits := h.used <= b.share
 	if fits && b.used > b.size {
 		fits = b.evictLocked(h.used) // any buffer frees at least what was added
 	}
@@ -141,6 +154,21 @@ func (f *Buffer[H]) Read(p []byte) (int, error) {
 	return n, nil
 }
 
+// Bytes returns what was written as one slice, and leaves it to be read. While it copies, the body takes twice its memory.
+func (f *Buffer[H]) Bytes() ([]byte, error) {
+	f.budget.mu.Lock()
+	blocks := f.blocks
+	f.budget.mu.Unlock()
+	whole := slices.Concat(blocks...)
+	f.budget.mu.Lock()
+	defer f.budget.mu.Unlock()
+	if f.err != nil {
+		return nil, f.err
+	}
+	f.blocks = [][]byte{whole}
+	return whole, nil
+}
+
 // Refused reports whether the buffer has lost its bytes for lack of memory.
 func (f *Buffer[H]) Refused() bool {
 	f.budget.mu.Lock()
@@ -148,11 +176,12 @@ func (f *Buffer[H]) Refused() bool {
 	return errors.Is(f.err, ErrFull)
 }
 
-// Release drops what is unread. It may be called more than once.
-func (f *Buffer[H]) Release() {
+// Close drops what is unread. It may be called more than once, and never fails.
+func (f *Buffer[H]) Close() error {
 	f.budget.mu.Lock()
 	defer f.budget.mu.Unlock()
 	f.releaseLocked(io.ErrClosedPipe)
+	return nil
 }
 
 func (f *Buffer[H]) releaseLocked(why error) {

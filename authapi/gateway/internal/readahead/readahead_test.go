@@ -28,7 +28,7 @@ func TestBudget_OnlyTheGreedySuffer(t *testing.T) {
 			if got, err := io.ReadAll(modest); err != nil || !bytes.Equal(got, want) {
 				t.Fatalf("seed %d: the modest holder got %d bytes and %v, want its %d", seed, len(got), err, len(want))
 			}
-			open[r.IntN(len(open))].Release()
+			open[r.IntN(len(open))].Close()
 
 			total, held := 0, map[int]int{}
 			for _, f := range open {
@@ -43,7 +43,7 @@ func TestBudget_OnlyTheGreedySuffer(t *testing.T) {
 			t.Errorf("seed %d: got no eviction, want a full budget", seed)
 		}
 		for _, f := range open {
-			f.Release()
+			f.Close()
 		}
 		if budget.used != 0 || len(budget.holders) != 0 {
 			t.Errorf("seed %d: %d bytes of %d holders are left, want none", seed, budget.used, len(budget.holders))

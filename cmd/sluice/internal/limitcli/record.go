@@ -20,6 +20,9 @@ func writeRecord(w io.Writer, r *requestlog.Record) {
 		}
 	}
 	fmt.Fprintf(w, "\n  ended at %s on %s after %.1f ms, with the status %d and %d bytes\n", r.Time, r.Node, r.DurationMS, r.Status, r.Bytes)
+	if r.Values != "" {
+		fmt.Fprintf(w, "  counted by %s\n", r.Values)
+	}
 	if r.Setting != "" {
 		fmt.Fprintf(w, "  because of %s\n", r.Setting)
 	}

@@ -67,7 +67,11 @@ func writeWhy(w io.Writer, a explain.Answer) error {
 	writeBalances(w, &a, true)
 	for _, l := range a.Limits {
 		used := adminapi.Units(math.Round(l.Used * 1000))
-		fmt.Fprintf(w, "policy %s: %v of %d used, %d left; %s\n", policyName(l.Policy, l.Route), used, l.Limit, l.Remaining, outlook(&a, &l))
+		burst := ""
+		if l.Burst > 0 && l.Burst != l.Limit {
+			burst = fmt.Sprintf(" of a burst of %d", l.Burst)
+		}
+		fmt.Fprintf(w, "policy %s: %v of %d used, %d left%s; %s\n", counterName(&l), used, l.Limit, l.Remaining, burst, outlook(&a, &l))
 		writeDebt(w, a.Subject, &l)
 	}
 	for _, s := range a.Slots {
@@ -90,7 +94,7 @@ func writeWhy(w io.Writer, a explain.Answer) error {
 		if r.IsCut() {
 			reason = "admitted and then cut off: " + reason
 		}
-		rows = append(rows, []string{r.At, r.RequestID, r.Address, strconv.Itoa(r.Status), r.Policy, reason})
+		rows = append(rows, []string{r.At, r.RequestID, r.Address, strconv.Itoa(r.Status), strings.TrimSpace(r.Policy + " " + r.Values), reason})
 	}
 	fmt.Fprintln(w, "\nearlier refusals:")
 	return shell.WriteRows(w, rows)
@@ -167,6 +171,18 @@ func writePrediction(w io.Writer, a *explain.Answer, request string, p *explain.
 	default:
 		fmt.Fprintf(w, "%s is refused with %s: %s\n", request, p.Code, p.Detail)
 	}
+}
+
+// counterName names a limit's policy, and whose counter it is if the subject has several.
+func counterName(l *explain.Limit) string {
+	name := policyName(l.Policy, l.Route)
+	if l.Values != "" {
+		name += " for " + l.Values
+	}
+	if strings.HasPrefix(l.Source, "the key key_") {
+		name += " of " + l.Source
+	}
+	return name
 }
 
 // writeDebt names a limit's debt, and the command that ends it. A debt keeps its units if the limit is lowered.

@@ -196,7 +196,7 @@ func line(r *requestlog.Record) string {
 	}
 	for _, field := range [][2]string{
 		{"code", r.Code}, {"refused_by", strings.Join(r.RefusedBy, ",")}, {"shadow_refused_by", strings.Join(r.ShadowRefusedBy, ",")}, {"route", r.Route},
-		{"key", r.KeyID}, {"owner", r.Owner}, {"user", r.UserID}, {"issuer", r.Issuer}, {"node", r.Node}, {"setting", r.Setting},
+		{"key", r.KeyID}, {"owner", r.Owner}, {"user", r.UserID}, {"issuer", r.Issuer}, {"node", r.Node}, {"setting", r.Setting}, {"values", r.Values},
 	} {
 		if field[1] != "" {
 			words = append(words, field[0]+"="+shell.Word(field[1]))

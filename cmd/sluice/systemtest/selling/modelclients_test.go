@@ -124,3 +124,20 @@ func TestModelClients_Long(t *testing.T) {
 		t.Error("a secret was logged")
 	}
 }
+
+// TestModelLimit_Long follows the guide's limits for models, with a smaller quota.
+func TestModelLimit_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	script := harness.InstallPrograms(t, "testdata/models")
+	model := harness.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r.Header.Set("Authorization", "Bearer provider-secret-2")
+		hostedModel(w, r)
+	}))
+	edits := strings.NewReplacer("http://127.0.0.1:9000", model.URL, "limit = 1000", "limit = 3")
+	c, newKey := harness.StartSelling(t, edits.Replace(harness.SettingsOfGuide(t, "docs/protect/tools.md", "each-model")))
+	harness.RunNodeTests(t, script("modellimit.test.js"), harness.Object{"nodes": c.URLs, "key": newKey("acme")})
+	if why := c.Operate(t, 2, "why", "acme"); !strings.Contains(why, `policy each-model for json:model="small": 60 of 60 used`) {
+		t.Errorf("why does not name the model:\n%s", why)
+	}
+}

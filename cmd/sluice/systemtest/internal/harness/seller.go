@@ -273,3 +273,13 @@ func (s *Seller) WantDebt(node int, key APIKey, check Object) {
 		s.T.Errorf("a quota in debt at node%d: got %v, want a wait of over two months", node, res)
 	}
 }
+
+// StartSelling starts three nodes with these live settings. newKey returns a key of a customer of the organization "default".
+func StartSelling(t *testing.T, settings string) (c Control, newKey func(owner string) string) {
+	t.Helper()
+	c = Control{StartInitCluster(t, 3), t}
+	c.ApplySettings(t, settings)
+	return c, func(owner string) string {
+		return strings.TrimSpace(c.Operate(t, 1, "key", "create", Unique("key"), "--owner", owner, "--scope", "*"))
+	}
+}

@@ -16,6 +16,7 @@ async function newSession() {
     await mcp.sendLoggingMessage({ level: "info", data: calls });
     return { content: [{ type: "text", text: String(calls) }] };
   });
+  mcp.registerTool("render", {}, () => ({ content: [{ type: "text", text: "a picture" }] }));
   const transport = new StreamableHTTPServerTransport({
     sessionIdGenerator: randomUUID,
     onsessioninitialized: (id) => sessions.set(id, transport),
