@@ -29,7 +29,7 @@ async function answerNotes(request) {
   const role = String(request.headers['x-auth-role']);
   // A browser's tabs share one session, and each can switch it to another organization. So the page names the one that it shows.
   const shown = new URL(String(request.url), 'http://localhost').searchParams.get('organization');
-  if (shown !== null && shown !== organization) return [409, { detail: 'the session has moved to another team, so nothing was changed' }];
+  if (shown !== null && shown !== organization) return [409, { code: 'other_team', detail: 'the session has moved to another team, so nothing was changed' }];
   switch (request.method) {
     case 'POST': {
       const note = String(JSON.parse(await text(request)).text);

@@ -17,6 +17,7 @@ const newPassword = 'nine boats in the harbour';
 
 const site = await startSite();
 const browser = await chromium.launch({
+  ignoreDefaultArgs: ['--disable-back-forward-cache'],
   executablePath: process.env.CHROMIUM ?? execFileSync('sh', ['-c', 'command -v chromium'], { encoding: 'utf8' }).trim(),
   args: ['--disable-gpu', '--disable-quic', '--no-proxy-server'],
 });
@@ -177,19 +178,43 @@ await task('leave a suspended team', async () => {
 
 await task('show no notes when "Back" restores the page after a sign-out', async () => {
   for (const url of [site.cookiePage, site.tokenPage]) {
-    const visitor = await signedIn(url, 'ada');
-    /** Playwright turns the browser's cache of pages off, so this sends its events. @param {string} type */
-    const send = (type) => visitor.page.evaluate((type) => dispatchEvent(new PageTransitionEvent(type, { persisted: true })), type);
-    for (const signsOut of [false, true]) {
-      await send('pagehide');
-      assert(await visitor.page.locator('#signed-in').isHidden());
-      if (signsOut) await (await visitor.openTab(url)).submit('Sign out');
-      await send('pageshow');
-      await visitor.settled();
-      assert.equal(await visitor.page.locator('#signed-in').isHidden(), signsOut);
-    }
+    const visitor = await signedIn(url, 'bob');
+    await visitor.sees('buy oil');
+    const context = visitor.page.context();
+    const witness = await context.newPage(); // Playwright loses track of a page that was restored
+    await witness.goto(`${url}config.json`);
+    await visitor.page.evaluate(() => addEventListener('pageshow', () => localStorage.setItem('seen', `seen: ${document.body.innerText}`)));
+    await visitor.page.goto(`${url}config.json`);
+    await context.clearCookies();
+    await visitor.page.evaluate(() => {
+      localStorage.clear();
+      setTimeout(() => history.back());
+    });
+    assert.doesNotMatch(await until('the restored page', () => witness.evaluate(() => localStorage.getItem('seen'))), /buy oil|bob/);
+    await context.close();
+  }
+});
+
+await task('show nothing of one user to the next, in any tab', async () => {
+  for (const url of [site.cookiePage, site.tokenPage]) {
+    const visitor = await signedIn(url, 'bob');
+    const other = await visitor.openTab(url);
+    await visitor.submit('Sign out');
+    await other.page.getByRole('button', { name: 'Sign up' }).waitFor();
+    assert.doesNotMatch(await other.page.content(), /buy oil|bob/);
+    await visitor.page.route('**/api/v1/organizations', (route) => route.abort());
+    await visitor.submit('Sign in', { 'Name or address': 'ada', Password: password }, /Failed/);
+    await visitor.sees('ada <ada@example.com>');
+    assert.doesNotMatch(await visitor.page.content(), /buy oil|bob/);
     await visitor.page.context().close();
   }
+});
+
+await task('keep the text of a failed submit', async () => {
+  await bob.page.route('**/notes?*', (route) => route.abort());
+  assert.equal(await bob.submit('Add', { Note: 'a long thought' }, /Failed/), 'Failed: Failed to fetch');
+  assert.equal(await bob.page.getByLabel('Note', { exact: true }).inputValue(), 'a long thought');
+  await bob.page.unrouteAll();
 });
 
 await task('refresh in two tabs at the same moment', async () => {
@@ -234,12 +259,12 @@ for (const [mode, url] of Object.entries({ cookies: site.cookiePage, tokens: sit
   };
 
   await task(`act only in the organization that a tab shows, with ${mode}`, async () => {
-    for (const [button, fields] of forms({ 'Delete all notes': {}, Add: { Note: 'misplaced' } })) {
+    for (const [button, fields] of forms({ 'Delete all notes': {}, Add: { Note: 'private' } })) {
       await first.press('organizations', name, 'Open');
       await second.press('organizations', 'Crew', 'Open');
       if (mode === 'tokens') await expire(first);
-      await first.submit(button, fields, /moved to another team/);
-      await first.sees('Notes of Crew');
+      await first.submit(button, fields);
+      await first.sees(`Notes of ${name}`);
     }
     assert.deepEqual([await contentsOf(name), await contentsOf('Crew')], [['private'], ['shared']]);
   });
@@ -256,20 +281,11 @@ for (const [mode, url] of Object.entries({ cookies: site.cookiePage, tokens: sit
     assert.deepEqual([await contentsOf(name), await contentsOf('Crew')], [['private', 'mine', `guest-of-${name}@example.com: invited`], ['shared']]);
   });
 
-  await task(`go on after a sign-in in another tab, but not as another user, with ${mode}`, async () => {
-    await contentsOf(name);
-    await first.reload();
-    await second.submit('Sign out');
-    await second.submit('Sign in', { 'Name or address': name, Password: password });
-    if (mode === 'cookies') await first.submit('Add', { Note: 'not repeated' }, /new session/);
-    await first.submit('Add', { Note: 'later' });
-    assert.deepEqual((await first.entries('notes')).slice(-2), ['private', 'later']);
-
+  await task(`follow a sign-in in another tab, with ${mode}`, async () => {
     await second.submit('Sign out');
     await second.submit('Sign in', { 'Name or address': 'bob', Password: password });
-    await first.submit('Sign out everywhere', {}, /another user has signed in/);
-    await first.reload();
-    await first.sees('Notes of bob');
+    await first.page.getByText('Notes of bob').waitFor();
+    assert.doesNotMatch(await first.page.content(), new RegExp(`private|${name}`));
     await second.submit('Sign out');
   });
   await first.page.context().close();
@@ -280,16 +296,19 @@ await task('invite by username, accept, and change the role', async () => {
   await bob.reload();
   await bob.press('invitations', 'Lamps', 'Accept');
   assert.deepEqual(await bob.entries('notes'), ['trim the wicks']);
-  await bob.submit('Add', { Note: 'as a viewer' }, /notes:write/);
+  assert.equal(await bob.page.getByRole('button', { name: /^(Add|Invite|Remove|Let write|Create a key)$/ }).count(), 0);
+  const asViewer = await bob.fetch(site.api, { method: 'POST', headers: { Authorization: `Bearer ${await bob.token()}` } });
+  assert.match(asViewer.body, /notes:write/);
   await ada.reload();
   await ada.press('members', 'bob: viewer', 'Let write');
+  await bob.reload();
   await bob.submit('Add', { Note: 'as a member' });
 });
 
 await task('learn the role in the backend', async () => {
   await bob.sees('Notes of Lamps, as member');
-  await bob.submit('Delete all notes', {}, /only an owner or an admin/);
   const token = await bob.token();
+  assert.match((await bob.fetch(site.api, { method: 'DELETE', headers: { Authorization: `Bearer ${token}` } })).body, /only an owner or an admin/);
   assert.equal((await verify(token)).role, 'member');
   await ada.submit('Delete all notes');
   assert.deepEqual(await ada.entries('notes'), []);
@@ -334,7 +353,7 @@ await task('invite by address', async () => {
     await visitor.sees('No invitation is open for your address. You are a member of: Lamps, cyra.');
   }
   await ada.reload();
-  await ada.sees('cyra@example.com: viewer');
+  await ada.sees('cyra: viewer');
 });
 
 await task("change one's address", async () => {
@@ -355,7 +374,9 @@ await task("change one's address", async () => {
 });
 
 await task('create and revoke keys', async () => {
-  const headers = { 'X-API-Key': (await bob.submit('Create a key', { Name: 'backup' })).replace('Save this key: ', '') };
+  await bob.submit('Create a key', { Name: 'backup' });
+  await bob.submit('Add', { Note: 'save the key' });
+  const headers = { 'X-API-Key': await bob.saveSecret() };
   assert.match((await bob.fetch(site.api, { headers })).body, /buy oil/);
   await bob.press('keys', 'backup', 'Revoke');
   assert.equal((await bob.fetch(site.api, { headers })).status, 401);
@@ -417,8 +438,10 @@ await task('reset a forgotten password', async () => {
 });
 
 await task('use a second factor with a password, a provider and a reset code', async () => {
-  ada.reply = (question) => execFileSync('oathtool', ['--totp', '--base32', String(question.split(' ').pop())], { encoding: 'utf8' }).trim();
-  const codes = (await ada.submit('Add a second factor', { Password: password })).replace('Save these recovery codes: ', '').split(' ');
+  const codeFor = (/** @type {string} */ question) => execFileSync('oathtool', ['--totp', '--base32', String(question.split(' ').pop())], { encoding: 'utf8' }).trim();
+  ada.reply = (question) => (question.includes('is wrong') ? codeFor(question) : '12345');
+  await ada.submit('Add a second factor', { Password: password });
+  const codes = (await ada.saveSecret()).split(' ');
   /** @type {((visitor: Visitor) => Promise<unknown>)[]} */
   const ways = [
     (visitor) => visitor.submit('Sign in', { 'Name or address': 'ada', Password: password }),
@@ -458,6 +481,9 @@ await task('list sessions, and sign out everywhere', async () => {
 });
 
 await task('delete the account, and get a webhook for that', async () => {
+  await bob.submit('Create a team', { Name: 'Last' });
+  await bob.submit('Delete this team');
+  assert.deepEqual(await bob.entries('organizations'), ['bob']);
   await bob.submit('Delete the account', { Password: password });
   await site.printed(/user\.deleted usr_/);
   await bob.submit('Sign in', { 'Name or address': 'bob', Password: password }, /password is wrong/);

@@ -100,6 +100,13 @@ export class Visitor {
     assert(shown.includes(text), `the page lacks "${text}":\n${shown}`);
   }
 
+  /** Returns the text of the secret that the page shows, and says that it is saved. */
+  async saveSecret() {
+    const [secret] = await this.entries('secrets');
+    await this.page.getByRole('button', { name: 'I have saved it' }).click();
+    return String(secret).replace(/^.*?: /, '');
+  }
+
   /** Returns the access token that a page with tokens sends. */
   async token() {
     const [sent] = await Promise.all([this.page.waitForRequest((r) => r.url().endsWith('/auth/me') && r.method() === 'GET'), this.reload()]);

@@ -1,13 +1,19 @@
 // The page. Each form calls the action with its name, and then the page is drawn again.
 
-import { begin, call, config, finishProvider, forget, hasCode, isSignedIn, prepareProvider, refresh } from './session.js';
+import { begin, call, config, finishProvider, forget, hasCode, isSignedIn, onSessionChange, prepareProvider, refresh, team } from './session.js';
 
 /** @typedef {import('./session.js').Schemas} Schemas */
 
 const linkPath = '/auth/identities/company/link';
 
-/** The id of the organization whose heading is drawn. The session may be in another one, because any tab can switch it. */
+/** The id of the organization whose heading is drawn. It follows `team` once that organization's lists have come. */
 let organization = '';
+
+/** The user whose data is drawn, or undefined. @type {Schemas['Me']['user'] | undefined} */
+let shownUser;
+
+/** The id of that user's personal organization. @type {string | undefined} */
+let personal;
 
 /** Returns the URL of an organization's notes. The API refuses it if the session is in another organization. @param {string} id */
 const notesOf = (id) => `${config.api}?organization=${id}`;
@@ -54,7 +60,7 @@ const actions = {
   signIn: (fields) => signIn('/auth/login', fields, 'code'),
   signOut: () => call('POST', '/auth/logout').then(forget),
   signOutEverywhere: () => call('POST', '/auth/logout-all').then(forget),
-  deleteAccount: (fields) => call('DELETE', '/auth/me', fields).then(forget),
+  deleteAccount: async (fields) => confirm('Delete your account and its notes?') && call('DELETE', '/auth/me', fields).then(forget),
 
   mailCode: (fields) => call('POST', '/auth/me/email', fields)
     .then((asked) => (asked.mail_sent === false ? 'Your address is changed, but no mail was sent. Ask for it again later.' : 'We have mailed you a link.')),
@@ -92,22 +98,32 @@ const actions = {
   },
   async addFactor(fields) {
     const { secret, ticket } = await call('POST', '/auth/me/totp', fields);
-    const added = await call('PUT', '/auth/me/totp', { ticket, code: prompt(`Add this key to your app, and enter its code: ${secret}`) });
-    return `Save these recovery codes: ${added.recovery_codes.join(' ')}`;
+    for (let question = 'Add this key to your app'; ; question = 'That code is wrong. Check the key in your app') {
+      const code = prompt(`${question}, and enter its code: ${secret}`);
+      if (!code) return 'No second factor was added. Remove the key from your app.';
+      const added = await call('PUT', '/auth/me/totp', { ticket, code }).catch(unless('invalid_input'));
+      if (added) return showSecret(`Save these recovery codes: ${added.recovery_codes.join(' ')}`);
+    }
   },
 
   createTeam: async (fields) => refresh((await call('POST', '/organizations', fields)).id),
+  async deleteTeam() {
+    if (!confirm('Delete this team, with its notes and keys?')) return;
+    const doomed = organization;
+    await refresh(personal);
+    await call('DELETE', `/organizations/${doomed}`);
+  },
   async invite({ person }) {
     const invited = await call('POST', `/organizations/${organization}/members`, { [person.includes('@') ? 'email' : 'username']: person, role: 'viewer' });
     return `You have invited ${person}${invited.mail_sent === false ? ', but no mail was sent' : ''}.`;
   },
   async createKey(fields) {
     const { key } = await call('POST', '/api-keys', { ...fields, organization_id: organization, scopes: ['notes:read'] });
-    return `Save this key: ${key}`;
+    showSecret(`Save this key: ${key}`);
   },
 
   addNote: (fields) => call('POST', notesOf(organization), fields),
-  clearNotes: () => call('DELETE', notesOf(organization)),
+  clearNotes: async () => confirm('Delete all notes?') && call('DELETE', notesOf(organization)),
 };
 
 /** Never resolves, so that the page stays busy until it is gone. @param {string} url */
@@ -140,12 +156,29 @@ function list(id, entries, describe) {
   );
 }
 
-/** Draws the first page of each list. @param {string} next the id of the session's organization */
+/** Shows a secret until the user has saved it, because Sluice will not tell it again. @param {string} textContent */
+function showSecret(textContent) {
+  const item = Object.assign(document.createElement('li'), { textContent });
+  item.append(Object.assign(document.createElement('button'), { textContent: 'I have saved it', onclick: () => item.remove() }));
+  element('#secrets').append(item);
+}
+
+/** Removes all that the page has of a user. Hiding it would not do, because the next user's page shows the same elements. */
+function erase() {
+  [shownUser, organization] = [undefined, ''];
+  for (const part of document.querySelectorAll('ul, #user, #organization, #invited, [role=status]')) part.replaceChildren();
+  for (const section of document.querySelectorAll('section')) section.hidden = true;
+  for (const form of document.forms) form.reset();
+}
+
+/** Draws the first page of each list. It stops if the page has been erased meanwhile. @param {string} next the id of an organization */
 async function drawLists(next) {
   const members = `/organizations/${next}/members`;
+  const user = shownUser;
   // The teams come first. If this one is suspended, the other calls fail, and the user must still be able to open another.
   /** @type {Schemas['OrganizationList']} */
   const organizations = await call('GET', '/organizations');
+  if (shownUser?.id !== user?.id) return;
   list('#organizations', organizations.data, ({ id, name }) => [name, { Open: () => refresh(id) }]);
   /** @type {{role: string, notes: string[]}} */
   const { role, notes } = await call('GET', notesOf(next));
@@ -163,7 +196,13 @@ async function drawLists(next) {
   /** @type {Schemas['APIKey'][]} */
   const keys = manages ? (await call('GET', `/api-keys?organization_id=${next}`)).data : [];
 
+  if (shownUser?.id !== user?.id) return;
   organization = next; // not earlier, because the user can click while the previous heading is still shown
+  for (const form of document.forms) {
+    if (form.dataset.roles) form.hidden = !form.dataset.roles.split(' ').includes(role);
+  }
+  personal = organizations.data.find((entry) => entry.personal && entry.role === 'owner')?.id;
+  element('[name=deleteTeam]').hidden ||= next === personal;
   element('#organization').textContent = `Notes of ${organizations.data.find(({ id }) => id === organization)?.name}, as ${role}`;
   list('#notes', notes, (note) => [note]);
   element('#invited').textContent = invitations.data.length
@@ -175,9 +214,13 @@ async function drawLists(next) {
     { Accept: () => accept(invitation), Decline: () => decline(invitation) },
   ]);
   list('#sent', sent, ({ email, username, ended_reason: reason }) => [`${email ?? username}: ${reason ? `invitation ended (${reason})` : 'invited'}`]);
-  list('#members', people.data, ({ user_id: id, username, invited_email: email, role }) => [
-    `${email ?? username}: ${role}`,
-    { 'Let write': () => call('PATCH', `${members}/${id}`, { role: 'member' }), Remove: () => call('DELETE', `${members}/${id}`) },
+  list('#members', people.data, ({ user_id: id, username, role: theirs }) => [
+    `${username}: ${theirs}`,
+    {
+      ...(manages && theirs === 'viewer' && { 'Let write': () => call('PATCH', `${members}/${id}`, { role: 'member' }) }),
+      ...(role === 'owner' && theirs !== 'owner' && { 'Make owner': () => call('PATCH', `${members}/${id}`, { role: 'owner' }) }),
+      ...(manages && id !== user?.id && { Remove: () => call('DELETE', `${members}/${id}`) }),
+    },
   ]);
   list('#keys', keys, ({ id, name }) => [name, { Revoke: () => call('DELETE', `/api-keys/${id}`) }]);
   list('#sessions', sessions.data, ({ id, created_at: since }) => [`Session since ${since}`, { End: () => call('DELETE', `/auth/sessions/${id}`) }]);
@@ -187,7 +230,9 @@ async function drawLists(next) {
 async function draw() {
   /** @type {Schemas['Me'] | undefined} */
   const me = isSignedIn() ? await call('GET', '/auth/me').catch((error) => (isSignedIn() ? Promise.reject(error) : undefined)) : undefined;
-  const user = me?.user;
+  const user = isSignedIn() ? me?.user : undefined;
+  if (shownUser && shownUser.id !== user?.id) erase();
+  shownUser = user;
   element('#signed-out').hidden = Boolean(user);
   element('#signed-in').hidden = !user;
   element('#unverified').hidden = !user || user.email_verified;
@@ -197,16 +242,16 @@ async function draw() {
   element('#reset').hidden = mailed.get('kind') !== 'reset';
   element('#invited').hidden = mailed.get('kind') !== 'invitation';
   element('#invited').textContent = 'To see the invitation, sign in or sign up with the invited address, and verify it.';
-  element('#user').textContent = `${user?.username} <${user?.email}>`;
-  if (user?.email_verified) await drawLists(me?.auth.organization_id ?? '');
+  element('#user').textContent = user ? `${user.username} <${user.email}>` : '';
+  if (user?.email_verified) await drawLists(team);
 }
 
 /** Runs an action, and shows its result. @param {() => Promise<unknown>} action */
 async function run(action) {
   element('main').ariaBusy = 'true';
-  const messages = [];
-  for (const step of [action, draw]) messages.push(await step().catch((error) => `Failed: ${error.message}`));
-  element('[role=status]').textContent = messages.filter((message) => typeof message === 'string').join(' ');
+  const messages = new Set(); // both steps may fail for one reason
+  for (const step of [action, draw]) messages.add(await step().catch((error) => `Failed: ${error.message}`));
+  element('[role=status]').textContent = [...messages].filter((message) => typeof message === 'string').join(' ');
   element('main').ariaBusy = 'false';
 }
 
@@ -214,15 +259,19 @@ for (const form of document.forms) {
   form.addEventListener('submit', (event) => {
     event.preventDefault();
     const filled = [...new FormData(form)].filter(([, value]) => value).map(([name, value]) => [name, String(value)]);
-    form.reset();
-    run(() => actions[form.getAttribute('name') ?? ''](Object.fromEntries(filled)));
+    run(async () => {
+      const message = await actions[form.getAttribute('name') ?? ''](Object.fromEntries(filled));
+      form.reset(); // only now, so that a failure keeps what was typed
+      return message;
+    });
   });
 }
 addEventListener('hashchange', () => run(arrive)); // a mail's link may open in this tab
-// "Back" can restore the page as it was, also after a sign-out. So it hides the user's data until it has checked the session.
-addEventListener('pagehide', () => {
-  element('#signed-in').hidden = true;
-  element('[role=status]').textContent = '';
-});
+// "Back" can restore the page as it was, also after a sign-out. So the page leaves empty, and asks for the session again.
+addEventListener('pagehide', erase);
 addEventListener('pageshow', ({ persisted }) => persisted && run(refresh));
+onSessionChange(() => {
+  erase();
+  run(refresh);
+});
 run(arrive);

@@ -24,7 +24,20 @@ let proof = '';
 /** The id of the user for whom this tab acts. Tabs share the session, so another tab can replace it with another user's. */
 let user = '';
 
+/** The id of the organization that this tab has chosen. Another tab can switch the session, and this tab then switches it back. */
+export let team = '';
+
 export const isSignedIn = () => proof !== '';
+
+const tabs = new BroadcastChannel('session');
+
+/** Calls back when another tab has signed in or out. This tab has forgotten its user by then. @param {() => void} callback */
+export function onSessionChange(callback) {
+  tabs.addEventListener('message', () => {
+    [proof, user, team] = ['', '', ''];
+    callback();
+  });
+}
 
 /** @param {string} method @param {string} url a path is below /api/v1 @param {object} [body] @param {string} [sent] @returns {Promise<any>} */
 async function send(method, url, body, sent) {
@@ -49,22 +62,25 @@ export async function begin(path, body) {
   const session = await send('POST', path, body);
   if (!config.cookies) localStorage.setItem('refresh_token', session.refresh_token);
   const next = session.csrf_token ?? session.token;
-  const { id } = (await send('GET', '/auth/me', undefined, next)).user;
+  const { user: { id }, auth } = await send('GET', '/auth/me', undefined, next);
   if (path === '/auth/refresh' && user && user !== id) {
     proof = '';
     throw new Error('another user has signed in at another tab, so nothing was changed: reload this page');
   }
-  [proof, user] = [next, id];
+  [proof, user, team] = [next, id, auth.organization_id];
+  if (path !== '/auth/refresh') tabs.postMessage('signed in');
   return session;
 }
 
+/** Forgets a session that has ended, in all tabs. */
 export function forget() {
-  [proof, user] = ['', ''];
   localStorage.removeItem('refresh_token');
+  if (user) tabs.postMessage('signed out');
+  [proof, user, team] = ['', '', ''];
 }
 
 /** Renews the session, or forgets it if it has ended. Several tabs may do that at once. @param {string} [organization] to switch to */
-export async function refresh(organization) {
+export async function refresh(organization = team || undefined) {
   const token = localStorage.getItem('refresh_token') ?? undefined;
   if (!token && !config.cookies) return forget();
   try {
@@ -87,7 +103,7 @@ export async function call(method, url, body) {
       throw new Error('another tab has begun a new session, so nothing was changed: try again');
     }
     // Other codes of a 401, such as invalid_credentials, are about a mistyped password. The session is still valid then.
-    if (!hasCode(error, 'invalid_credential') && !hasCode(error, 'authentication_required')) throw error;
+    if (!['invalid_credential', 'authentication_required', 'other_team'].some((code) => hasCode(error, code))) throw error;
     await refresh();
     if (!isSignedIn()) throw error;
     return send(method, url, body, proof);
