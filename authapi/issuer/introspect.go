@@ -220,6 +220,9 @@ func (in *introspector) post(ctx context.Context, token string) (object, error) 
 func (in *introspector) read(claims object, hash [32]byte, now time.Time) (*Token, error) {
 	if claims.get("active") != "true" {
 		refusal := refuse("the issuer %q says that the token is not active", in.entry.Issuer)
+		if claims.get("active") != "false" {
+			refusal = refuse("the issuer %q has sent an active that is not a boolean; it must be true without quotes", in.entry.Issuer)
+		}
 		refusal.Inactive = true
 		return nil, refusal
 	}

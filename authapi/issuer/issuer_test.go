@@ -299,7 +299,7 @@ func TestIntrospection(t *testing.T) {
 		t.Errorf("%d requests to the issuer and %d to the other, want 2 and 0", own, others)
 	}
 	for why, change := range map[string]m{
-		"not active": {"active": "true"}, "audience is": {"aud": "web", "client_id": "other"}, "no audience": {"aud": nil}, "expired": {"exp": 1},
+		"not a boolean": {"active": "true"}, "audience is": {"aud": "web", "client_id": "other"}, "no audience": {"aud": nil}, "expired": {"exp": 1},
 		"issuer is": {"iss": other.Name}, "not an access token": {"token_use": "refresh_token"}, "does not respond": {"active": nil},
 	} {
 		f.refused(i.Opaque(change), why)

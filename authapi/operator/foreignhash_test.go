@@ -12,6 +12,7 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"sluice/authapi"
+	"sluice/authapi/account/password"
 	"sluice/authapi/apitest"
 	"sluice/raftfsm/state"
 )
@@ -72,7 +73,29 @@ func TestImport_Firebase(t *testing.T) {
 		t.Fatalf("%+v", report)
 	}
 	e.Want(e.Send("POST", "/api/v1/auth/login", "", object{"email": "ada@example.com", "password": "user1passwore"}), 401, "invalid_credentials")
-	e.Want(e.Send("POST", "/api/v1/auth/login", "", object{"email": "ada@example.com", "password": "user1password"}), 200, "")
+	e.Import(object{"type": "user", "email": "bob@example.com", "password_hash": strings.NewReplacer("+", "-", "/", "_").Replace(hash)})
+	for _, email := range []string{"ada@example.com", "bob@example.com"} {
+		e.Want(e.Send("POST", "/api/v1/auth/login", "", object{"email": email, "password": "user1password"}), 200, "")
+	}
+}
+
+func TestImport_NamesTheKindOfAWrongHash(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	for hash, want := range map[string]string{
+		"!Zq3rT8": "Django", "{pbkdf2}" + strings.Repeat("ab", 48): "SpringSecurity_v5_8", base64.StdEncoding.EncodeToString(make([]byte, 49)): "Identity 2",
+	} {
+		if r := e.Import(object{"type": "user", "email": "ada@example.com", "password_hash": hash}); r.Failed != 1 || !strings.Contains(r.Errors[0].Detail, want) {
+			t.Errorf("%s: got %+v, want %q", hash, r, want)
+		}
+	}
+	const converted = "$pbkdf2-sha256$i=%d$AAECAwQFBgcICQoLDA0ODw$/O3AbyV3jLMhF05SyhzjiTxeqn9aqMOkL8NZAKVymzQ"
+	for iterations, doubted := range map[int]bool{5: true, 1000: false} {
+		e.Import(userLine(fmt.Sprint("user", iterations), fmt.Sprint(iterations, "@example.com"), "password_hash", fmt.Sprintf(converted, iterations)))
+		if u, _ := e.Cluster.UserByName(fmt.Sprint("user", iterations)); (password.Implausible(u.PasswordHash) != "") != doubted {
+			t.Errorf("%d iterations: want a warning: %v", iterations, doubted)
+		}
+	}
 }
 
 // TestImport_ForeignHashes: people sign in with the passwords that they have, whichever program keeps the hashes.

@@ -481,7 +481,11 @@ func KeyUpdate(set *policy.Set, level uint64, now time.Time, key *state.APIKey, 
 		var at int64
 		detail := "must be a string or null"
 		if json.Unmarshal(req.ExpiresAt, &text) == nil {
-			if detail = ""; text != nil {
+			switch detail = ""; {
+			case text == nil:
+			case key.ExpiresAt != 0 && *text == web.FormatTime(key.ExpiresAt): // sent back as it was read; it may be past, or imported
+				at = key.ExpiresAt
+			default:
 				at, detail = checkExpiry(*text, now)
 			}
 		}

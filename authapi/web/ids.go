@@ -27,8 +27,11 @@ func NewID(kind string, now time.Time) string {
 
 // FormatTime renders Unix milliseconds as RFC 3339 in UTC, in whole seconds: every time that a client sees has this form.
 func FormatTime(millis int64) string {
-	return time.UnixMilli(millis).UTC().Format(time.RFC3339)
+	return time.UnixMilli(min(millis, LastTime)).UTC().Format(time.RFC3339)
 }
+
+// LastTime is the last second that RFC 3339 can write in UTC, in Unix milliseconds. Other systems use it for "never".
+const LastTime = 253402300799_000
 
 // TimeOrNull is FormatTime for times that may be unset (0).
 func TimeOrNull(millis int64) *string {

@@ -72,13 +72,13 @@ func dollarHash(text string) string {
 	f := strings.Split(text, "$")
 	if len(f) == 7 && f[1] == "firescrypt" { // $firescrypt$ln=14,r=8,p=1$salt$hash$salt separator$signer key
 		salt := base64.RawStdEncoding.EncodeToString(append(unbase64(f[3]), unbase64(f[5])...))
-		return strings.Join([]string{"", f[1], f[2], salt, strings.TrimRight(f[4], "="), strings.TrimRight(f[6], "=")}, "$")
+		return strings.Join([]string{"", f[1], f[2], salt, standardBase64(f[4]), standardBase64(f[6])}, "$")
 	}
 	if len(f) == 6 && f[1] == "argon2id" { // parameters in any order, base64 with padding
 		params := strings.Split(f[3], ",")
 		place := func(param string) int { return strings.Index("mtp", param[:min(1, len(param))]) }
 		slices.SortFunc(params, func(a, b string) int { return place(a) - place(b) })
-		return strings.Join([]string{"", f[1], f[2], strings.Join(params, ","), strings.TrimRight(f[4], "="), strings.TrimRight(f[5], "=")}, "$")
+		return strings.Join([]string{"", f[1], f[2], strings.Join(params, ","), standardBase64(f[4]), standardBase64(f[5])}, "$")
 	}
 	if len(f) != 5 {
 		return text
@@ -163,8 +163,8 @@ func springScrypt(text string) string {
 // four bytes each, the salt, and the key.
 func identityPBKDF2(text string) string {
 	const head = 13
-	b, err := base64.StdEncoding.DecodeString(text)
-	if err != nil || len(b) < head {
+	b := unbase64(text)
+	if len(b) < head {
 		return ""
 	}
 	digest, iterations, salt := binary.BigEndian.Uint32(b[1:]), binary.BigEndian.Uint32(b[5:]), binary.BigEndian.Uint32(b[9:])
@@ -173,6 +173,9 @@ func identityPBKDF2(text string) string {
 	}
 	return pbkdf2Text(digests[digest].name, strconv.FormatUint(uint64(iterations), 10), b[head:head+salt], b[head+salt:])
 }
+
+// standardBase64 returns base64 of any alphabet as it is stored, or "".
+func standardBase64(text string) string { return base64.RawStdEncoding.EncodeToString(unbase64(text)) }
 
 func hexBytes(text string) []byte {
 	b, err := hex.DecodeString(text)

@@ -26,7 +26,7 @@ func (p *Hasher) ImportedHash(text string) (encoded, wrong string) {
 	encoded = foreignHash(text)
 	h, err := readHash(encoded)
 	if err != nil {
-		return "", "must be a hash of argon2id, bcrypt, PBKDF2 or scrypt, in one of the forms of docs/identify/imports.md"
+		return "", unreadable(strings.TrimSpace(text))
 	}
 	switch h := h.(type) {
 	case phc:
@@ -54,6 +54,32 @@ func (p *Hasher) ImportedHash(text string) (encoded, wrong string) {
 		return "", "is of a kind that some node of the cluster cannot read yet: import it once all nodes run this version"
 	}
 	return encoded, ""
+}
+
+// unreadable says what is wrong with a text that is no supported hash.
+func unreadable(text string) string {
+	spring, isSpring := strings.CutPrefix(strings.ToLower(text), "{pbkdf2}")
+	identity := unbase64(text)
+	switch {
+	case strings.HasPrefix(text, "!"):
+		return "is Django's mark for a user without a password: leave the field out"
+	case isSpring && springPBKDF2("pbkdf2@springsecurity_v5_8", spring) != "":
+		return "has the length of Spring Security 5.8: write {pbkdf2@SpringSecurity_v5_8} in place of {pbkdf2}"
+	case len(identity) == 49 && identity[0] == 0:
+		return "is of ASP.NET Identity 2: decode it, and write $pbkdf2-sha1$i=1000$SALT$HASH with its bytes 2 to 17 and 18 to 49 in base64"
+	}
+	return "must be a hash of argon2id, bcrypt, PBKDF2 or scrypt, in one of the forms of docs/identify/imports.md"
+}
+
+// Implausible returns a warning if a stored hash has parameters that no system uses, or "". It was then converted wrongly.
+func Implausible(encoded string) string {
+	const fewest = 1000 // of RFC 2898, in the year 2000
+	h, _ := readHash(encoded)
+	if derived, ok := h.(pbkdf2Hash); ok && derived.iterations < fewest {
+		return "the password_hash is PBKDF2 with under 1,000 iterations, so no password may match it: " +
+			"check its algorithm, which is argon2id in Keycloak 25 and later"
+	}
+	return ""
 }
 
 // checkBcrypt compares in a time that does not depend on where the two differ. encoded is well-formed. The caller holds a slot.

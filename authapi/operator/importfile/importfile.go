@@ -100,7 +100,7 @@ func ParseTime(text string) (millis int64, wrong string) {
 	if !ok || millis <= 0 {
 		return 0, timeWanted
 	}
-	return millis, ""
+	return min(millis, web.LastTime), ""
 }
 
 // DecodeLine reads the JSON object of a line into v, a pointer to a struct. It returns what is wrong with the line, "" for nothing.

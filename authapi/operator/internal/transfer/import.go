@@ -142,6 +142,8 @@ type importedRow struct {
 	tries int
 	// claim is set if the line is invalid and has a username.
 	claim *state.NameClaim
+	// invalidOwner is set if the line is invalid and names an owner. It has only the fields that could be read.
+	invalidOwner *importLine
 }
 
 // Import reads users, owners and keys from NDJSON. Each line is either applied whole or reported with its number, counted from
@@ -220,7 +222,7 @@ func (m *Importer) readImport(r io.Reader, firstLine int, each func(line importe
 				line.line = number
 			}
 			if detail != "" {
-				line.claim = claimOfInvalid(text)
+				line.claim, line.invalidOwner = claimOfInvalid(text), ownerOfInvalid(text)
 			} else if !line.leftOut && line.backup == nil {
 				if err := m.avoidLocked(&line.row); err != nil {
 					return err
@@ -326,6 +328,9 @@ func (m *Importer) importKeyRow(l *importLine, created int64) (row importedRow, 
 	if key.Hash, detail = l.keyHash(); detail != "" {
 		return row, detail
 	}
+	if placeholders()[[32]byte(key.Hash)] {
+		return row, "key or sha256: stands for a missing value, such as null, or for a mask; give the real key, or remove the line"
+	}
 	if wrong != "" {
 		return row, "name: " + wrong
 	}
@@ -424,6 +429,7 @@ var rowErrors = map[byte]ImportError{
 	state.RowNoOwner:       {Code: "not_found", Detail: "there is no such owner or organization"},
 	state.RowKeyTaken:      {Code: "conflict", Detail: "this key belongs to another organization, or was revoked or replaced"},
 	state.RowConflict:      {Code: "conflict", Detail: "the id is taken"},
+	rowRefusedOwner:        {Code: "invalid_line", Detail: "owner: the line of this owner was refused, so the key would work without its terms; correct that line"},
 	rowEmailChanged:        {Code: "differs", Detail: "email: this user has another address now; put that address in the line"},
 	rowContestedOwner:      {Code: "conflict", Detail: "owner: an import has refused or renamed a user with this name, and another account has it; give the owner's e-mail address or id"},
 	state.RowLockedOwner:   {Code: "conflict", Detail: "owner: a locked account has this name, and anyone may have registered it; give the owner's e-mail address or id"},

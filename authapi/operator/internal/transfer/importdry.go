@@ -53,6 +53,9 @@ func (m *Importer) tryImport(ctx context.Context, r io.Reader, firstLine int, re
 		d.claims.note(line.claim)
 		switch {
 		case !report.read(&line, wrong):
+			if line.invalidOwner != nil {
+				d.selling = append(d.selling, line)
+			}
 		case line.backup != nil:
 			return errNoDryRun()
 		case line.revokes():
@@ -110,6 +113,7 @@ func (d *dryImport) flush(ctx context.Context) error {
 	}
 	err := d.again.apply(ctx, d.existing)
 	d.selling, d.keys, d.existing = nil, d.keys[:0], nil
+	clear(d.owners.refused)
 	return err
 }
 
@@ -163,6 +167,9 @@ func (d *dryImport) addUser(line *importedRow) (byte, error) {
 // addKey returns what the state machine would say, and notes a key that would be added.
 func (d *dryImport) addKey(line *importedRow) (byte, error) {
 	key, hash := line.row.Key, [32]byte(line.row.Key.Hash)
+	if refused, err := d.owners.withholds(key); refused || err != nil {
+		return rowRefusedOwner, err
+	}
 	org, err := d.organizationOf(line)
 	if err == nil && org == "" && namesOwner(*line) {
 		if refusal, err := d.claims.refusal(line.row.Owner); err != nil || refusal != 0 {

@@ -32,6 +32,9 @@ var fieldCures = map[[2]string]string{
 	{"user", "enabled"}:    "use disabled_at",
 }
 
+// restrictions are the fields of a key without which it has more rights. The API refuses them if they are empty, and so does an import.
+var restrictions = []string{"environment", "expires_at", "owner"}
+
 // readFields returns the names of the fields in the text of a line, or what is wrong with them. A field of another type of line may
 // only be empty, as the cell of a table is.
 func readFields(kind string, text []byte) (names []string, wrong string) {
@@ -46,14 +49,20 @@ func readFields(kind string, text []byte) (names []string, wrong string) {
 	if json.Unmarshal(text, &fields) != nil {
 		return nil, "want a JSON object in UTF-8"
 	}
-	var foreign []string
+	var foreign, empty []string
 	for name, value := range fields {
 		name = strings.ToLower(name) // as package json matches names
 		if slices.Contains(taken, name) {
 			names = append(names, name)
+			if kind == "api_key" && string(value) == `""` && slices.Contains(restrictions, name) {
+				empty = append(empty, name)
+			}
 		} else if name != "type" && string(value) != "null" && string(value) != `""` {
 			foreign = append(foreign, name)
 		}
+	}
+	if empty != nil {
+		return nil, slices.Min(empty) + ": is empty; give its value, or null if the key is meant to have none"
 	}
 	if foreign == nil {
 		return names, ""

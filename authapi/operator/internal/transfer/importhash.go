@@ -19,8 +19,8 @@ func (l *importLine) keyHash() (hash []byte, wrong string) {
 		switch {
 		case l.SHA256 != "":
 			return nil, "key: give either key or sha256"
-		case *l.Key == "" || strings.ContainsFunc(*l.Key, func(r rune) bool { return r <= ' ' || r > '~' }):
-			return nil, "key: must be the key itself, in printable ASCII without spaces"
+		case *l.Key == "" || strings.Contains(*l.Key, "****") || strings.ContainsFunc(*l.Key, func(r rune) bool { return r <= ' ' || r > '~' }):
+			return nil, "key: must be the key itself, in printable ASCII without spaces, and not masked"
 		}
 		sum := sha256.Sum256([]byte(*l.Key))
 		return sum[:], ""

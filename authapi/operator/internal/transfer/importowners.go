@@ -56,6 +56,8 @@ type ownerImport struct {
 	orgs map[string]*state.Organization // as the lines so far have left them
 	seen map[[2]string]*state.Owner     // likewise
 
+	refused map[[2]string]bool // the owners whose lines were refused
+
 	// The next command.
 	rows  []state.UpdateOwner
 	lines []importedRow
@@ -67,6 +69,7 @@ type ownerImport struct {
 func newOwnerImport(m *Importer, report *ImportReport) *ownerImport {
 	return &ownerImport{
 		Importer: m, owners: m.Owners, report: report, orgs: map[string]*state.Organization{}, seen: map[[2]string]*state.Owner{},
+		refused: map[[2]string]bool{},
 	}
 }
 
@@ -79,14 +82,61 @@ func (m *ownerImport) apply(ctx context.Context, lines []importedRow) error {
 		return err
 	}
 	for i := range lines {
-		if err := m.suspend(ctx, &lines[i]); err != nil {
-			return err
-		}
-		if err := m.refuse(lines[i].line, m.add(ctx, &lines[i])); err != nil {
+		if err := m.take(ctx, &lines[i]); err != nil {
 			return err
 		}
 	}
 	return m.send(ctx)
+}
+
+// take applies a line, or reports its mistake.
+func (m *ownerImport) take(ctx context.Context, line *importedRow) error {
+	if line.invalidOwner != nil {
+		return m.noteRefused(ctx, line.invalidOwner)
+	}
+	if err := m.suspend(ctx, line); err != nil {
+		return err
+	}
+	mistake := m.add(ctx, line)
+	if err := m.refuse(line.line, mistake); err != nil || mistake == nil || line.selling.Type != "owner" {
+		return err
+	}
+	return m.noteRefused(ctx, line.selling)
+}
+
+// ownerOfInvalid returns what can be read of an invalid line, if that is an owner's.
+func ownerOfInvalid(text []byte) *importLine {
+	l := new(importLine)
+	_ = json.Unmarshal(text, l) // it skips a field of the wrong type
+	if l.Type != "owner" || l.Owner == "" || !web.PlainID(l.OrganizationID) {
+		return nil
+	}
+	return l
+}
+
+// noteRefused keeps the keys of a refused line's owner from being added. If the line disables an owner that exists, that still applies.
+func (m *ownerImport) noteRefused(ctx context.Context, l *importLine) error {
+	m.refused[[2]string{l.OrganizationID, l.Owner}] = true
+	if string(l.Enabled) != "false" || organization.CheckOwner(l.Owner) != "" {
+		return nil
+	}
+	old, err := cluster.OwnerOf(m.owners.State, l.OrganizationID, l.Owner)
+	if err != nil || old == nil || old.Disabled || old.Deleted() {
+		return err
+	}
+	return m.disable(ctx, new(*old))
+}
+
+// rowRefusedOwner is the result of a new key whose owner's line was refused.
+const rowRefusedOwner = 0xfd
+
+// withholds reports whether a key is new, and its owner's line was refused. The line of a key that exists may still remove access.
+func (m *ownerImport) withholds(key *state.APIKey) (bool, error) {
+	if !m.refused[[2]string{key.OrganizationID, key.Owner}] {
+		return false, nil
+	}
+	old, err := m.State.KeyByHash([32]byte(key.Hash))
+	return old == nil, err
 }
 
 // suspend disables the organization of a line that has disabled_at, whatever else is wrong with the line. An error ends the import,

@@ -74,8 +74,9 @@ func (m *Importer) applyImport(ctx context.Context, r io.Reader, firstLine int, 
 		err = cmp.Or(m.importBackup(ctx, run.backup, report), run.claims.noteBackup(run.backup))
 		run.storeClaims()
 	}
+	owners := newOwnerImport(m, report)
 	if err == nil && run.ctx.Err() == nil {
-		err = newOwnerImport(m, report).apply(ctx, run.selling)
+		err = owners.apply(ctx, run.selling)
 	}
 	if err != nil {
 		return err
@@ -86,11 +87,22 @@ func (m *Importer) applyImport(ctx context.Context, r io.Reader, firstLine int, 
 			return err
 		}
 	}
-	for i := range run.held {
-		run.add(run.held[i])
+	var withheld []importedRow
+	for _, line := range run.held {
+		switch refused, err := owners.withholds(line.row.Key); {
+		case err != nil:
+			run.cancel(err)
+		case refused:
+			withheld = append(withheld, line)
+		default:
+			run.add(line)
+		}
 	}
 	run.send()
 	run.wg.Wait()
+	for i := range withheld {
+		report.count(&withheld[i], rowRefusedOwner)
+	}
 	for i := range run.early { // for the second time, or there were no users
 		report.count(&run.early[i], state.RowNoOwner)
 	}
@@ -126,6 +138,8 @@ func (r *importRun) take(line importedRow, wrong string) error {
 	}
 	r.mu.Unlock()
 	switch {
+	case line.invalidOwner != nil:
+		r.selling = append(r.selling, line)
 	case !row, line.revokes():
 	case line.backup != nil:
 		r.backup = append(r.backup, line)
@@ -136,7 +150,7 @@ func (r *importRun) take(line importedRow, wrong string) error {
 			r.held, r.next, r.size, r.users = append(r.next, r.held...), nil, 0, true
 		}
 		r.add(line)
-	case r.users, r.selling != nil, namesOwner(line):
+	case r.users, r.selling != nil, namesOwner(line), line.row.Key.Owner != "": // its owner's line may follow
 		r.held = append(r.held, line)
 	default:
 		r.add(line)

@@ -3,6 +3,7 @@ package transfer
 import (
 	"fmt"
 
+	"sluice/authapi/account/password"
 	"sluice/authapi/internal/consequence"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/advice"
@@ -26,11 +27,11 @@ func (r *review) addLine(line *importedRow, code byte) {
 	if code != state.RowDone {
 		return
 	}
-	k := line.row.Key
+	k, caller := line.row.Key, fmt.Sprint("line ", line.line)
 	if k == nil {
+		r.Add(caller, password.Implausible(line.row.User.PasswordHash))
 		return
 	}
-	caller := fmt.Sprint("line ", line.line)
 	r.Add(caller, advice.ScopeWarning(k.Scopes, k.Owner, k.Environment))
 	r.AddKey(caller, k)
 	unlisted := r.set.Ungrantable(k.Scopes)

@@ -146,11 +146,10 @@ type keyHasher struct {
 func (h *keyHasher) Read(p []byte) (n int, err error) {
 	for n < len(p) && (n == 0 || h.lines.Buffered() > 0) {
 		if len(h.rest) == 0 {
-			if h.err != nil && !errors.Is(h.err, bufio.ErrBufferFull) {
+			if h.err != nil {
 				return n, h.err
 			}
-			h.rest, h.err = h.lines.ReadSlice('\n')
-			h.progress.Add(int64(len(h.rest)))
+			h.rest, h.err = h.readLine()
 			if hasShortKey(h.rest) {
 				h.short.Add(1)
 			}
@@ -160,6 +159,22 @@ func (h *keyHasher) Read(p []byte) (n int, err error) {
 		n, h.rest = n+copied, h.rest[copied:]
 	}
 	return n, nil
+}
+
+// readLine returns the next line. A line that exceeds the buffer may have a key that cannot be hashed, so it becomes a filler, which the
+// node refuses for its length.
+func (h *keyHasher) readLine() (line []byte, err error) {
+	for long := false; ; long = true {
+		line, err = h.lines.ReadSlice('\n')
+		h.progress.Add(int64(len(line)))
+		switch {
+		case errors.Is(err, bufio.ErrBufferFull):
+		case long:
+			return append(bytes.Repeat([]byte("x"), h.lines.Size()/2), '\n'), err
+		default:
+			return line, err
+		}
+	}
 }
 
 // hasShortKey reports whether a line adds a key that cannot have 128 random bits, even if all its characters are random.
@@ -249,10 +264,7 @@ func sendLines(ctx context.Context, client *adminclient.Client, lines *bufio.Rea
 		return nil
 	}
 	for {
-		line, err := lines.ReadSlice('\n')
-		if errors.Is(err, bufio.ErrBufferFull) {
-			return total, shell.Usagef("line %d is too long", first+count)
-		}
+		line, err := lines.ReadBytes('\n')
 		if err != nil && !errors.Is(err, io.EOF) {
 			return total, err
 		}
