@@ -21,6 +21,9 @@ func Parse(source string, data []byte) (document map[string]any, text []byte, pr
 		m := encodingProblem(source, err)
 		return nil, nil, &m
 	}
+	if problem := checkNesting(source, text); problem != nil {
+		return nil, nil, problem
+	}
 	err = toml.Unmarshal(text, &document)
 	if err == nil {
 		return document, text, nil
@@ -69,6 +72,7 @@ var tomlProblems = []struct{ said, problem string }{
 	{"after key", `want a key and its value, as in name = "node1"`},
 	{"start of key", `want a key and its value, as in name = "node1", or a table in brackets`},
 	{"reached end of input", `want a key and its value, as in name = "node1"`},
+	{"nested more than", tooDeep},
 	{"array", "the list needs a comma between two values, and a bracket at its end"},
 	{"inline table", "the table needs a comma between two keys, and a brace at its end on the same line"},
 	{"leading zeroes", "a number cannot begin with 0"},

@@ -53,9 +53,13 @@ type Error struct {
 
 // Error is one line per problem.
 func (e *Error) Error() string {
-	lines := make([]string, len(e.Mistakes))
-	for i, m := range e.Mistakes {
-		lines[i] = m.String()
+	const shown = 100
+	var lines []string
+	for _, m := range e.Mistakes[:min(len(e.Mistakes), shown)] {
+		lines = append(lines, m.String())
+	}
+	if more := len(e.Mistakes) - shown; more > 0 {
+		lines = append(lines, fmt.Sprintf("and %d more", more))
 	}
 	return strings.Join(lines, "\n")
 }

@@ -201,3 +201,21 @@ func TestParse_ExplainsWithoutQuotingTheValue(t *testing.T) {
 		}
 	}
 }
+
+func TestParse_BoundsNesting(t *testing.T) {
+	for text, fits := range map[string]bool{
+		strings.Repeat("a.", 15) + "a = 1":                                       true,
+		"a = '" + strings.Repeat("k", 40_000) + "'":                              true,
+		strings.Repeat("a.", 24_000) + "a = 1":                                   false,
+		"[" + strings.Repeat("a.", 9) + "a]\n" + strings.Repeat("a.", 9) + "a=1": false,
+		"[[" + strings.Repeat("a", 2000) + "]]":                                  false,
+		"a = " + strings.Repeat("{a=", 20) + "1" + strings.Repeat("}", 20):       false,
+		"a = " + strings.Repeat("[", 20) + strings.Repeat("]", 20):               false,
+		"a = " + strings.Repeat("[", 20_000) + strings.Repeat("]", 20_000):       false,
+	} {
+		_, _, problem := tomlfile.Parse("s.toml", []byte("\n"+text))
+		if (problem == nil) != fits || !fits && (problem.Line < 2 || !strings.Contains(problem.Message, "nested 16 deep")) {
+			t.Errorf("%.60s: got %+v, want it to fit: %v", text, problem, fits)
+		}
+	}
+}
