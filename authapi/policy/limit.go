@@ -540,9 +540,10 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 		problems = append(problems, err)
 	}
 
+	groups := newGrouper(p.configured, m.Routes())
 	// group builds a group from the policies that count its requests and that pass the filter.
 	group := func(layer, environment, plan string, filter func(*Limit) bool) *policyGroup {
-		g, tooMany := newPolicyGroup(p.configured, m.Routes(), func(c *Limit, r *route.CompiledRoute) bool {
+		g, tooMany := groups.group(func(c *Limit, r *route.CompiledRoute) bool {
 			return c.counts(layer, environment, plan, r) && filter(c)
 		})
 		if tooMany != nil {
@@ -576,7 +577,7 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 	users := func(plan string) *policyGroup {
 		g := group(policyUser, state.EnvLive, plan, all)
 		// This group may exceed MaxCharges, so that scopes.self_service makes no settings invalid. It is at most two valid groups.
-		g.owned, _ = newPolicyGroup(p.configured, m.Routes(), func(c *Limit, r *route.CompiledRoute) bool {
+		g.owned, _ = groups.group(func(c *Limit, r *route.CompiledRoute) bool {
 			return c.countsOwnedSession(plan, r)
 		})
 		g.owned.plan = plan
@@ -624,52 +625,6 @@ func CheckPolicies(limits LimitConfig, routes []route.Route) error {
 	limits.Policies = WithParents(limits.Policies, routes)
 	_, err = newPolicies(limits, m)
 	return err
-}
-
-// newPolicyGroup builds each route's set from the policies that count selects. The error is about the first route that
-// has too many.
-func newPolicyGroup(all []*Limit, routes []*route.CompiledRoute, count func(*Limit, *route.CompiledRoute) bool) (*policyGroup, *TooManyPoliciesError) {
-	g := &policyGroup{}
-	setByIndexes := map[string]*policySet{} // routes with the same policies share a set
-	var tooMany *TooManyPoliciesError
-	for _, r := range append([]*route.CompiledRoute{nil}, routes...) {
-		var id strings.Builder
-		var selected []*Limit
-		for _, p := range all {
-			if count(p, r) {
-				selected = append(selected, p)
-				fmt.Fprintf(&id, "%d ", p.index)
-			}
-		}
-		set := setByIndexes[id.String()]
-		if set == nil {
-			set = &policySet{}
-			setByIndexes[id.String()] = set
-			for _, p := range selected {
-				if p.Shadow {
-					set.shadow = append(set.shadow, p)
-					continue
-				}
-				set.enforced = append(set.enforced, p)
-				if p.readsChoice() {
-					set.byChoice = append(set.byChoice, p)
-				}
-			}
-			slices.SortStableFunc(set.enforced, func(a, b *Limit) int { return chargeOrder(a.Rule) - chargeOrder(b.Rule) })
-		}
-		if len(selected) >= MaxCharges && tooMany == nil && mostAtOnce(selected) >= MaxCharges { // the layer's policy counts too
-			tooMany = &TooManyPoliciesError{}
-			if r != nil {
-				tooMany.Route = r.Name
-			}
-			for _, p := range selected {
-				tooMany.Policies = append(tooMany.Policies, p.Name)
-			}
-		}
-		g.routes = append(g.routes, set)
-	}
-	g.managing = g.routes[0].managing()
-	return g, tooMany
 }
 
 // capacityOf returns the most units that a bucket with this rule can have left, and so the highest cost that can pass.
