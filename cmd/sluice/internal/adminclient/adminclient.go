@@ -33,7 +33,7 @@ type Flags struct {
 	AdminKey  string        `group:"connection" placeholder:"FILE" help:"Private key (PEM) for --admin-cert."`
 	Config    string        `group:"connection" placeholder:"FILE" help:"Read the address, the token and the listener's certificate from this node configuration."`
 	Output    string        `enum:"text,json" default:"text" help:"Output format: text or json."`
-	Timeout   time.Duration `group:"connection" placeholder:"DURATION" help:"Timeout for the whole command (100ms to 1h). The default depends on the command: 10s to 1h."`
+	Timeout   time.Duration `group:"connection" placeholder:"DURATION" help:"Timeout for the whole command (100ms to 1h). The default depends on the command: 10s to 1h, and for each page of a list."`
 	Yes       bool          `short:"y" help:"Confirm a change in advance, so that the command does not ask."`
 }
 
@@ -90,7 +90,7 @@ func (f *Flags) Context(ctx context.Context, usual time.Duration) (context.Conte
 	// A deadline could not be moved while the user thinks about a question.
 	ctx, cancel := context.WithCancelCause(ctx)
 	late := fmt.Errorf("no response within %v", f.Timeout)
-	timer := commandTimer{time.AfterFunc(f.Timeout, func() { cancel(late) }), f.Timeout}
+	timer := commandTimer{time.AfterFunc(f.Timeout, func() { cancel(late) }), f.Timeout, f.Timeout == usual}
 	return context.WithValue(ctx, commandTimerKey{}, timer), func() { timer.Stop(); cancel(nil); stop() }, nil
 }
 

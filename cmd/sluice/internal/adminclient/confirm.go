@@ -23,6 +23,7 @@ var errNotConfirmed = errors.New("nothing was changed")
 type commandTimer struct {
 	*time.Timer
 	timeout time.Duration
+	usual   bool // the user has not set it
 }
 
 type commandTimerKey struct{}

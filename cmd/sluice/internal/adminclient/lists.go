@@ -85,6 +85,9 @@ func EachListed[T any](ctx context.Context, client *Client, list Target, query u
 		query.Set("limit", fmt.Sprint(min(left, listPage)))
 		var page operator.Page[T]
 		if err := client.Do(ctx, list, query, nil, &page); err != nil {
+			if left < limit && ctx.Err() != nil {
+				err = fmt.Errorf("after %d entries: %w; --timeout gives the command more time", limit-left, err)
+			}
 			return false, err
 		}
 		for i := range page.Data {
@@ -96,7 +99,15 @@ func EachListed[T any](ctx context.Context, client *Client, list Target, query u
 		if page.NextCursor == nil {
 			return false, nil
 		}
-		query.Set("cursor", *page.NextCursor)
+		NextPage(ctx, query, *page.NextCursor)
 	}
 	return true, nil
+}
+
+// NextPage makes query ask for the page at a cursor. The command is making progress, so its default timeout begins again.
+func NextPage(ctx context.Context, query url.Values, cursor string) {
+	query.Set("cursor", cursor)
+	if timer, ok := ctx.Value(commandTimerKey{}).(commandTimer); ok && timer.usual {
+		timer.Reset(timer.timeout)
+	}
 }

@@ -279,6 +279,6 @@ func (c *keyRestoreCommand) restore(ctx context.Context, client keyClient, befor
 		if restored += len(page.Data); page.NextCursor == nil {
 			return restored, nil
 		}
-		query.Set("cursor", *page.NextCursor)
+		adminclient.NextPage(ctx, query, *page.NextCursor)
 	}
 }

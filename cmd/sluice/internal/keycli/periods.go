@@ -75,7 +75,7 @@ func (c *keyPeriodsCommand) read(ctx context.Context, client keyClient, query ur
 		list = publicPeriods.For(org)
 	}
 	for err = client.Do(ctx, list, query, nil, &all); err == nil && all.NextCursor != nil; {
-		query.Set("cursor", *all.NextCursor)
+		adminclient.NextPage(ctx, query, *all.NextCursor)
 		var page periodsAnswer
 		err = client.Do(ctx, list, query, nil, &page)
 		all.Data, all.NextCursor = append(all.Data, page.Data...), page.NextCursor

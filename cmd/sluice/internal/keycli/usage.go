@@ -91,7 +91,7 @@ func (c *keyUsageCommand) Run(ctx context.Context, env shell.Env) error {
 			return err
 		}
 		for all.NextCursor != nil && !c.CSV { // CSV needs only the warnings of the first page
-			query.Set("cursor", *all.NextCursor)
+			adminclient.NextPage(ctx, query, *all.NextCursor)
 			var page usageAnswer
 			if err := client.Do(ctx, report, query, nil, &page); err != nil {
 				return err
