@@ -55,12 +55,12 @@ type endpoints struct {
 	sendsIssuer bool
 }
 
-// newProviderTransport returns the transport for providers: TLS 1.2 or newer, with bounded waits and headers.
+// newProviderTransport returns the transport for providers: TLS 1.2 or newer, with bounded waits and headers. It uses HTTP/1.1,
+// where a timeout ends the connection. With HTTP/2, later requests would take the same dead one.
 func newProviderTransport(timeout time.Duration) *http.Transport {
 	return &http.Transport{
 		Proxy:                  http.ProxyFromEnvironment,
 		DialContext:            (&net.Dialer{Timeout: timeout}).DialContext,
-		ForceAttemptHTTP2:      true,
 		TLSClientConfig:        &tls.Config{MinVersion: tls.VersionTLS12},
 		TLSHandshakeTimeout:    timeout,
 		ResponseHeaderTimeout:  timeout,

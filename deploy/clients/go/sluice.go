@@ -91,7 +91,12 @@ func New(cfg Config) (*Client, error) {
 	}
 	if cfg.Transport == nil {
 		// The default transport keeps two idle connections, too few for a call per request. A node closes them after 75 s.
-		cfg.Transport = &http.Transport{Proxy: http.ProxyFromEnvironment, MaxIdleConnsPerHost: 256, IdleConnTimeout: time.Minute, WriteBufferSize: 16 << 10}
+		// With HTTP/2, a timeout would end only the stream, and the retry would take the same dead connection.
+		http1 := new(http.Protocols)
+		http1.SetHTTP1(true)
+		cfg.Transport = &http.Transport{
+			Proxy: http.ProxyFromEnvironment, Protocols: http1, MaxIdleConnsPerHost: 256, IdleConnTimeout: time.Minute, WriteBufferSize: 16 << 10,
+		}
 	}
 	c.http = &http.Client{
 		Transport: cfg.Transport,
