@@ -117,7 +117,7 @@ func (f *FSM) build(path string, r *snapshotReader, at *record.Applied) error {
 	if err != nil {
 		return err
 	}
-	err = fill(db, r)
+	err = f.fill(db, r, path)
 	if err == nil {
 		var header SnapshotHeader
 		err = db.View(func(txn *badger.Txn) error {
@@ -145,11 +145,19 @@ func moveApplied(txn *badger.Txn, to record.Applied) error {
 	return txn.Set(record.AtApplied, to.Encode())
 }
 
-func fill(db *badger.DB, r *snapshotReader) error {
+// fill waits for disk space as it goes, like the entries of the log: Badger's files are mapped, so a full disk would end the process.
+func (f *FSM) fill(db *badger.DB, r *snapshotReader, path string) error {
 	writer := db.NewWriteBatch()
 	defer writer.Cancel()
-	for {
+	for written := 0; ; {
+		if written >= memtableLook {
+			if written = 0; !f.room() {
+				return ErrClosed
+			}
+			f.reserveMemtables(path)
+		}
 		key, value, err := r.next()
+		written += len(key) + len(value)
 		if errors.Is(err, errEnd) {
 			return writer.Flush()
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -76,7 +77,16 @@ func (sv *Service) receiveBackup(r io.Reader) (file *os.File, header backupfile.
 			file = nil
 		}
 	}()
-	if _, err = io.Copy(file, r); err != nil {
+	upload := &io.LimitedReader{R: r, N: math.MaxInt64}
+	err = sv.writeWithinRoom(file, func(w io.Writer) error {
+		_, err := io.Copy(w, upload)
+		return err
+	})
+	if lack, ok := errors.AsType[*consensus.LackOfRoom](err); ok {
+		_, _ = io.Copy(io.Discard, upload) // to learn its size, and so that the sender reads the response
+		err = lack.Refusal(math.MaxInt64-upload.N, 0)
+	}
+	if err != nil {
 		return
 	}
 	if _, err = file.Seek(0, io.SeekStart); err != nil {
@@ -98,7 +108,7 @@ func restoreWithin(size int64) time.Duration {
 }
 
 // restore installs a checked backup in the cluster, and completes how. This node must be the leader.
-func (sv *Service) restore(ctx context.Context, file *os.File, contents raftfsm.Contents, how *raftfsm.Replacement, progress func(string)) error {
+func (sv *Service) restore(ctx context.Context, file *os.File, contents raftfsm.Contents, how *raftfsm.Replacement, warn, progress func(string)) error {
 	info, err := file.Stat()
 	if err != nil {
 		return err
@@ -119,8 +129,14 @@ func (sv *Service) restore(ctx context.Context, file *os.File, contents raftfsm.
 	if _, err := k.ProposeHere(ctx, sv.clock(), state.Horizon{Until: sv.clock().Add(within).UnixMilli(), Leader: sv.self}); err != nil {
 		return consensus.Unchanged(err)
 	}
-	merge := func() (*os.File, error) { return sv.mergeBackup(file, contents, how) }
-	if err := k.ReplaceState(ctx, consensus.Replacement{Prepare: merge, Drop: dropFile, Progress: progress}); err != nil {
+	merge := func() (*os.File, error) {
+		merged, err := sv.mergeBackup(file, contents, how)
+		if lack, ok := errors.AsType[*consensus.LackOfRoom](err); ok {
+			err = lack.Refusal(info.Size(), 1)
+		}
+		return merged, err
+	}
+	if err := k.ReplaceState(ctx, consensus.Replacement{Prepare: merge, Drop: dropFile, Progress: progress, Warn: warn}); err != nil {
 		return err
 	}
 	sv.membership.Spread(ctx, sv.fsm.AppliedIndex())
@@ -160,7 +176,7 @@ func (sv *Service) mergeBackup(file *os.File, contents raftfsm.Contents, how *ra
 	if err != nil {
 		return nil, err
 	}
-	if err := m.WriteReplaced(merged, from, *how); err != nil {
+	if err := sv.writeWithinRoom(merged, func(w io.Writer) error { return m.WriteReplaced(w, from, *how) }); err != nil {
 		return nil, err
 	}
 	return merged, nil
@@ -211,7 +227,7 @@ func (sv *Service) countLoss(file *os.File, contents raftfsm.Contents) (*adminap
 const restoreTimeout = 9 * time.Minute
 
 // Restore reads an unencrypted backup from body, checks it and brings it into the cluster. This node becomes the leader for
-// that. received is called once all of body was read. If settings differ from the backup's, warn is called before anything changes.
+// that. received is called once all of body was read. warn is called before anything changes, if settings differ or a member lacks space.
 // progress gets a few words about the current step.
 func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options RestoreOptions, body io.Reader, received func() error,
 	warn, progress func(string)) (*adminapi.Restored, error) {
@@ -297,7 +313,7 @@ func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options Res
 	event.ActorID, event.IP = by.Name, by.Address
 	how.Event = &event
 	sv.log.Warn("restoring a backup", "component", "backup", "of", header.ClusterID, "index", header.Index, "made", header.CreatedAt)
-	err = sv.restore(ctx, file, contents, &how, progress)
+	err = sv.restore(ctx, file, contents, &how, warn, progress)
 	if errors.Is(err, state.ErrUnknown) {
 		sv.log.Error("the outcome of the restore is unknown", "component", "backup", "error", err)
 		return nil, err

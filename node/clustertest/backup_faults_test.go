@@ -327,15 +327,19 @@ func TestRestore_NeedsRoomOnAMajority_Long(t *testing.T) {
 	r.wantRestored(true)
 	r.waitPartsFreed()
 
-	// The manual's way for small disks: one member restores, and the others join again.
+	// A single member needs less, and the others can join again.
 	nodetest.MustRegister(t, r.Members[leader].Node, "bert")
-	leave(2, leader)
 	for _, i := range followers {
 		if err := nodetest.AdminPost(r.Members[leader], "/v1/cluster/remove", adminapi.RemoveNode{Node: r.Members[i].Node.ID()}, new(adminapi.RemovedNode)); err != nil {
 			t.Fatal(err)
 		}
 		r.Stop(i)
 	}
+	for _, backups := range []int64{0, 1} { // too little for the upload, and for the new database
+		leave(backups, leader)
+		wantWords(t, r.restore(r.Members[leader]), web.NothingChanged, "of disk space on this node")
+	}
+	leave(3, leader)
 	wantWords(t, r.restore(r.Members[leader]), "200 ")
 	r.Start(r.Add())
 	r.WaitReady()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -23,6 +24,34 @@ type Replacement struct {
 	Drop func(*os.File)
 	// Progress gets a few words about the current step, on the caller's goroutine.
 	Progress func(step string)
+	// Warn is told of a member that lacks the space, if the others can go on without it.
+	Warn func(text string)
+}
+
+// installFactor times the snapshot's size is the space that Raft's own restore needs: for the snapshot, and a second database.
+const installFactor = 2
+
+// LackOfRoom is the error of a temporary file that does not fit above the critical threshold.
+type LackOfRoom struct{ Spare int64 }
+
+// Error implements error.
+func (e *LackOfRoom) Error() string { return "the disk has only " + byteText(e.Spare) + " to spare" }
+
+// Refusal returns the error of a restore whose backup has this size. copies is how many are on the disk besides the file that has failed.
+func (e *LackOfRoom) Refusal(size, copies int64) error {
+	return Unchanged(fmt.Errorf("the restore needs at least %s of disk space on this node, which has %s to spare: free some space",
+		byteText((2+installFactor)*size), byteText(e.Spare+copies*size)))
+}
+
+// TemporaryRoom returns a *LackOfRoom if size more bytes in a file would make its volume critical.
+func (rp *Replica) TemporaryRoom(file *os.File, size int64) error {
+	space, err := rp.disks.look(filepath.Dir(file.Name()))
+	_, critical := rp.disks.config.Thresholds(space.Size)
+	if err != nil || space.Free-size >= critical {
+		return nil //nolint:nilerr // a volume that cannot be measured counts as free, as everywhere
+	}
+	written, _ := file.Seek(0, io.SeekCurrent)
+	return &LackOfRoom{max(space.Free+written-critical, 0)}
 }
 
 // prepare returns the snapshot, at its beginning, and its size.
@@ -81,6 +110,9 @@ func (r *Raft) installState(ctx context.Context, with Replacement) error {
 	}
 	// Raft ends the process if it cannot restore a snapshot that it has accepted.
 	err = raftfsm.CheckSnapshot(io.NewSectionReader(merged, 0, size))
+	if free, _ := r.freeAt(ctx, r.self); err == nil && free < installFactor*size {
+		err = (&LackOfRoom{free}).Refusal(size, 2)
+	}
 	if err == nil && ctx.Err() != nil {
 		err = Unchanged(context.Cause(ctx))
 	}

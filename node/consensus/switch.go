@@ -86,7 +86,7 @@ func (w *partWriter) send(with Replacement) error {
 	}
 	defer with.Drop(merged)
 	w.size = size
-	if err := w.raft.checkRoom(w.ctx, roomFactor*size); err != nil {
+	if err := w.raft.checkRoom(w.ctx, roomFactor*size, with.Warn); err != nil {
 		return Unchanged(err)
 	}
 	whole := bufio.NewWriterSize(w, state.MaxStatePart)
@@ -135,14 +135,15 @@ func (w *partWriter) awaitAllBut(n int) error {
 }
 
 // checkRoom returns an error unless this node and a majority of the voters report size bytes of free space. Parts that filled
-// their disks would stop all commits.
-func (r *Raft) checkRoom(ctx context.Context, size int64) error {
+// their disks would stop all commits. warn is told of the other members that lack the space.
+func (r *Raft) checkRoom(ctx context.Context, size int64, warn func(string)) error {
 	servers, err := r.Servers()
 	if err != nil {
 		return err
 	}
 	voters, roomy := 0, 0
 	var lack error
+	var warnings []string
 	for _, m := range servers {
 		if !m.Voter {
 			continue
@@ -159,12 +160,17 @@ func (r *Raft) checkRoom(ctx context.Context, size int64) error {
 			if m.ID == r.self {
 				return lack
 			}
+			warnings = append(warnings, fmt.Sprintf("%s has %s of disk space to spare, and may need %s: it then takes no entries until you free some",
+				m.ID, byteText(free), byteText(size)))
 		}
 	}
-	if roomy > voters/2 {
-		return nil
+	if roomy <= voters/2 {
+		return lack
 	}
-	return lack
+	for _, text := range warnings {
+		warn(text)
+	}
+	return nil
 }
 
 // freeAt returns how many bytes a member can store.
