@@ -25,6 +25,7 @@ func (e *Edge) remember(c *Call, p *web.Problem) {
 	note.Status, note.Code, note.Detail, note.Failed, note.Setting = status, p.Code, p.Detail, p.Concern(), c.record.entry.Setting
 	if status == http.StatusTooManyRequests || status == http.StatusPaymentRequired {
 		note.Detail = cmp.Or(note.Detail, c.decision.Trouble())
+		note.Failed = cmp.Or(note.Failed, c.checkResults.failedKey) // its address's limit has taken the place of the 401
 		for i := range c.decision.Len() {
 			if name, charge, outcome := c.decision.At(i); outcome == limiter.Refused {
 				note.Policy, note.Bucket, note.Quota, note.Cost = name, charge.Bucket, charge.Quota, charge.Cost

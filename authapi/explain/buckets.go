@@ -3,12 +3,14 @@ package explain
 import (
 	"cmp"
 	"context"
+	"net/http"
 	"slices"
 	"sync"
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/policy"
 	"sluice/authapi/refusal"
+	"sluice/authapi/requestlog"
 	"sluice/limiter/quota"
 )
 
@@ -22,6 +24,7 @@ func (s *Service) addCounters(ctx context.Context, by asker, t *target, out *Ans
 	listed := len(t.refusals)
 	recent := s.recent(ctx, by, t)
 	refusals := slices.Concat(out.Refusals, t.refusals[listed:])
+	out.UpstreamRefusals = upstreamRefusals(recent)
 	open := unresolved(refusals, recent)
 	replays := s.replays(t, recent, open)
 	for _, r := range t.refusals {
@@ -56,6 +59,18 @@ func (s *Service) addCounters(ctx context.Context, by asker, t *target, out *Ans
 		})
 	}
 	s.listCounters(t, shown, have, out)
+}
+
+// upstreamRefusals returns Answer.UpstreamRefusals. A record may be in the list twice.
+func upstreamRefusals(recent []requestlog.Record) map[string]int {
+	counts, seen := map[string]int{}, map[int64]bool{}
+	for _, r := range recent {
+		if r.Status == http.StatusTooManyRequests && r.Code == "" && !seen[r.Nanos] {
+			counts[r.Route]++
+			seen[r.Nanos] = true
+		}
+	}
+	return counts
 }
 
 // listCounters adds the buckets of which a node has told to an answer, first those that have refused.

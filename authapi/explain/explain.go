@@ -54,6 +54,8 @@ type Answer struct {
 	// Requests are the records of RequestID, the newest first. Only operators get them.
 	Requests []requestlog.Record `json:"requests,omitempty"`
 	Slots    []Slots             `json:"slots"`
+	// UpstreamRefusals counts the subject's latest requests that Sluice has admitted, and to which the upstream has responded with 429.
+	UpstreamRefusals map[string]int `json:"upstream_refusals"` // by route
 	// OtherPredictions are about the latest request unless Next is, and about earlier ones that something else may refuse.
 	OtherPredictions []Prediction `json:"other_predictions"`
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -63,6 +64,9 @@ func writeWhy(w io.Writer, a explain.Answer) error {
 	}
 	for _, p := range a.OtherPredictions {
 		writePrediction(w, &a, "another request", &p)
+	}
+	for _, route := range slices.Sorted(maps.Keys(a.UpstreamRefusals)) {
+		fmt.Fprintf(w, "the upstream of route %s has responded with 429 to %d of the latest requests\n", route, a.UpstreamRefusals[route])
 	}
 	writeBalances(w, &a, true)
 	for _, l := range a.Limits {
