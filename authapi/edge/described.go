@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/valyala/fasthttp"
 
@@ -51,7 +52,11 @@ type Answer struct {
 }
 
 // WithheldParameters returns the query parameters that the proxy must remove from the request that a admits.
-func (a *Answer) WithheldParameters() []string { return slices.Clone(a.places.Parameters()) }
+// It names those that the request has, as that spells them: Envoy does not decode names, and reorders a query from which it is to remove any.
+func (a *Answer) WithheldParameters(target string) []string {
+	_, query, _ := strings.Cut(target, "?")
+	return a.places.ParametersIn([]byte(query))
+}
 
 // Withheld reports whether the proxy must remove a header from the request that a admits. Such a header holds a credential, or
 // says what only this node may say. The headers that the proxy itself maintains stay. Safe for concurrent use.

@@ -114,6 +114,18 @@ func TestResourceMetadata_IsOfTheURLThatWasCalled(t *testing.T) {
 	}
 }
 
+func TestResourceMetadata_IsLinkedWithoutAnotherIssuer(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, _ *authapi.Route) {
+		c.PublicURL = "https://api.example.com"
+		c.Routes = []authapi.Route{{Name: "metadata", PathPrefix: resourceDocument, Rules: []authapi.RouteRule{{Methods: []string{"GET"}, Anonymous: true}}}}
+	})
+	challenge := e.Do("POST", "/api/v1/events", "", "Host", "api.example.com").Header.Get("WWW-Authenticate")
+	if got, want := metadataURL(challenge), "https://api.example.com"+resourceDocument+"/api/v1/events"; got != want {
+		t.Errorf("got %s, want a link to %s", challenge, want)
+	}
+}
+
 func TestResourceMetadata_InEveryDialect(t *testing.T) {
 	t.Parallel()
 	e, _ := newResource(t, func(c *authapi.Config, _ *authapi.Route) { apitest.TrustLoopback(c) })

@@ -42,6 +42,7 @@ package edge
 
 import (
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -165,6 +166,7 @@ type routing struct {
 	gateways map[*route.CompiledRoute]gatewayRow
 	// credentialHeaders are the headers that routes name for credentials, in lower case.
 	credentialHeaders map[string]bool
+	servesMetadata    bool     // a route leaves the protected resources' metadata to Sluice
 	vary              [][]byte // see varyLists
 	forwardsTokens    bool     // some route has forward_token
 }
@@ -183,6 +185,7 @@ func (e *Edge) Use(set *policy.Set, proxies map[*route.CompiledRoute]Proxy) {
 		next.gateways[r] = gatewayRow{&Route{Method: "ANY", Pattern: "route " + r.Name, Auth: AuthRule, Layer: LayerAll}, proxy}
 	}
 	next.vary = varyLists(set.Routes())
+	next.servesMetadata = slices.ContainsFunc(next.live.Routes(), (*route.CompiledRoute).ServesMetadata)
 	next.credentialHeaders = map[string]bool{}
 	for _, r := range set.Routes() {
 		next.forwardsTokens = next.forwardsTokens || route.ForwardsToken(r)

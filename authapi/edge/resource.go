@@ -112,12 +112,16 @@ func (doc *resourceMetadata) nameIssuers(audiences []policy.Audience) {
 	}
 }
 
-// nameResourceMetadata adds resource_metadata to the challenge of a 401 or of a missing scope, if a token of a configured
-// issuer could pass, or has been sent.
+// nameResourceMetadata adds resource_metadata to the challenge of a 401 or of a missing scope, if a token could
+// pass, or has been sent. Without another issuer, only a route for the document says that clients look for it.
 func (e *Edge) nameResourceMetadata(c *Call, p *web.Problem) {
 	challenged := p.Status == http.StatusUnauthorized || p.Challenge != ""
 	takesForeign := c.to.route != nil && (c.to.route.Auth == AuthRule || c.to.route.Foreign || c.Principal.Foreign != nil)
-	if !challenged || !takesForeign || !slices.ContainsFunc(c.Settings.Audiences(), hasURL) {
+	if !challenged || !takesForeign {
+		return
+	}
+	ownDocument := e.cfg.HTTP.PublicURL != "" && c.routing.servesMetadata
+	if !ownDocument && !slices.ContainsFunc(c.Settings.Audiences(), hasURL) {
 		return
 	}
 	d := forwardedRequest{Path: c.HTTP.Request.URI().PathOriginal()}

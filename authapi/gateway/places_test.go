@@ -59,7 +59,8 @@ func TestNamedCredentials(t *testing.T) {
 	}
 	e.Want(e.Do("GET", "/api/v1/auth/me?apikey="+escaped, "", "x-goog-api-key", key), 401, "")
 	a := e.Server.CheckDescribed(&authapi.Description{Method: "GET", Host: "a.example", Path: path + "?apikey=" + key})
-	if !e.Server.Withheld(&a, "x-goog-api-key") || e.Server.Withheld(&a, "x-api-key") || !slices.Equal(a.WithheldParameters(), []string{"apikey"}) {
+	if !e.Server.Withheld(&a, "x-goog-api-key") || e.Server.Withheld(&a, "x-api-key") || a.WithheldParameters("/x?z=1&flag") != nil ||
+		!slices.Equal(a.WithheldParameters("/x?z=1&api%6Bey=k"), []string{"api%6Bey"}) {
 		t.Errorf("Envoy would not remove exactly the route's places: %+v", a)
 	}
 }

@@ -54,7 +54,7 @@ func (a *authorization) Check(ctx context.Context, req *authv3.CheckRequest) (*a
 		resp := allowed(answer, names, a.withheld(&answer, req.GetAttributes().GetRequest().GetHttp()))
 		hideCredentials(resp.GetOkResponse(), d, "sec-websocket-protocol", ", ", authapi.WithoutCredential)
 		hideCredentials(resp.GetOkResponse(), d, "cookie", "; ", a.server.api.WithoutCookies)
-		resp.GetOkResponse().QueryParametersToRemove = answer.WithheldParameters()
+		resp.GetOkResponse().QueryParametersToRemove = answer.WithheldParameters(d.Path)
 		return resp, nil
 	case answer.Status >= http.StatusInternalServerError:
 		// No decision: an error, for which Envoy has status_on_error and failure_mode_allow, and not a denial.

@@ -28,7 +28,7 @@ func (m *Matcher) CompareSites(noPreflights bool, counting func(*CompiledRoute) 
 	}
 	byRoutes, byHost := map[string]*hostGroup{}, map[string]*hostGroup{}
 	for _, r := range newSampler(m.routes).routes {
-		if r.servesMetadata() {
+		if r.ServesMetadata() {
 			continue // proxies ask no node about these paths
 		}
 		if byHost[r.host] == nil {
@@ -142,7 +142,7 @@ func (s *Sites) Inequalities() (found []Inequality) {
 		}
 		q := &Request{Path: []byte(a.SamplePath)}
 		own, _ := s.matcher.locate(q, []byte(a.SampleHost))
-		if own.route == nil || own.route.servesMetadata() {
+		if own.route == nil || own.route.ServesMetadata() {
 			continue
 		}
 		for _, g := range s.groups {

@@ -290,6 +290,17 @@ func (p *Places) AppendQuery(b, query []byte) []byte {
 	return b
 }
 
+// ParametersIn returns the names of those Parameters that a query has, as it spells them.
+func (p *Places) ParametersIn(query []byte) (names []string) {
+	for pair := range bytes.SplitSeq(query, []byte("&")) {
+		if _, secret := p.parameter(pair); secret {
+			name, _, _ := bytes.Cut(pair, []byte("="))
+			names = append(names, string(name))
+		}
+	}
+	return names
+}
+
 // parameter returns the value of "name=value" if the name is one of Parameters.
 func (p *Places) parameter(pair []byte) (value []byte, ok bool) {
 	for _, name := range p.Parameters() {

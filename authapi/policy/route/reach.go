@@ -49,7 +49,7 @@ func (m *Matcher) Reaches(payment func(*CompiledRoute) string, evades func(r, gu
 		s := newSearch(m, payment)
 		s.evades = evades
 		for _, r := range s.routes {
-			if r.servesMetadata() {
+			if r.ServesMetadata() {
 				continue
 			}
 			for _, g := range s.routes {
@@ -410,7 +410,7 @@ func (s *search) taker(r, g *searched, v *view, path shape) *searched {
 }
 
 // stands reports whether the route is compared with others in both directions, so that it can take the place of a broader one.
-func (r *searched) stands() bool { return r.wins && !r.bare && !r.servesMetadata() }
+func (r *searched) stands() bool { return r.wins && !r.bare && !r.ServesMetadata() }
 
 // standsBetween reports whether m is nearer to r than g is, and is compared with g itself. r is narrower than g in the view.
 func standsBetween(m, r, g *searched, v *view) bool {
