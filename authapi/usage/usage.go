@@ -75,7 +75,7 @@ type Settings struct {
 	Departed func() ([]state.NodeInfo, error)
 
 	Retention time.Duration // how long a day is kept after its end; 0: the default
-	MaxBytes  int64         // above this size the oldest days are dropped early; 0: the default
+	MaxBytes  int64         // above this size the oldest days lose their detail, and then go; 0: the default
 	MaxRows   int64         // of one organization and day; 0: the default
 	Zone      meter.Zone    // where days begin
 }
