@@ -19,7 +19,7 @@ const maxDepth = 256
 // other JSON in another charset.
 func CheckHeaders(h *header.Request) *web.Problem {
 	for _, line := range h.Lines() {
-		detail := ""
+		var detail string
 		switch {
 		case web.SameName(line.Name, "content-encoding") && len(line.Value) > 0 && !web.EqualFold(line.Value, "identity"):
 			detail = "a limit depends on a value in the body, so it must not be compressed: send it without Content-Encoding"

@@ -86,7 +86,7 @@ func TestRestore_WithTenAmountsOfSpace_Long(t *testing.T) {
 			c, disk := startOnSmallDisk(t, nodes)
 			file, size := largeBackup(t, c)
 			outcomes := map[string]int{}
-			for _, percent := range []int64{1, 50, 105, 130, 190, 230, 305, 350, 430, 600} {
+			for _, percent := range []int64{1, 50, 105, 130, 190, 230, 305, 350, 600, 800} {
 				marker := harness.Unique("marker")
 				c.CreateKey(t, marker)
 				disk.leave(t, size*percent/100)

@@ -11,7 +11,7 @@ func (co *Collector) Forgive(t rule.Instant, bucket rule.BucketID, units int64) 
 	if sh.count.Load() == 0 {
 		return 0, nil
 	}
-	defer co.Debts.save(int(rule.ShardOf(&bucket)))
+	defer co.Debts.save(rule.ShardOf(&bucket))
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	d := sh.Find(bucket, co.Ledger.SelfHash)
