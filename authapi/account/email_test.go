@@ -128,11 +128,17 @@ func TestEmail_Change(t *testing.T) {
 	e.wantMails("", 0)
 	e.Want(e.confirm(p.Token, e.changeCode(p, other.Email)), 409, "email_taken")
 
+	thief := p
+	thief.Token = e.Login(p)["token"].(string)
+	stolen := e.changeCode(thief, "thief@example.com")
+	e.Want(e.Send("POST", "/api/v1/auth/logout", thief.Token, nil), 204, "")
+	e.Want(e.confirm(p.Token, stolen), 422, "invalid_input")
+
 	code := e.changeCode(p, "New@example.com")
-	e.Want(e.confirm(e.Login(p)["token"].(string), code), 422, "invalid_input")
+	e.Want(e.confirm(other.Token, code), 422, "invalid_input")
 	wantAddress(e.API, p.Token, p.Email, false, false)
 	e.wantMails(p.Email, 0)
-	e.Want(e.confirm(e.Refresh(p.Refresh).Object(t)["token"].(string), code), 200, "")
+	e.Want(e.confirm(e.Login(p)["token"].(string), code), 200, "")
 	wantAddress(e.API, p.Token, "new@example.com", true, false)
 	if notice := e.inbox.Next(p.Email); notice.Link() != "" || strings.Contains(notice.Text, "new@") || strings.Contains(notice.Text, p.Name) {
 		t.Errorf("the notice is %q, want no user name, link or new address", notice.Text)

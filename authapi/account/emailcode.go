@@ -15,8 +15,8 @@ import (
 // stored, and a new password or address ends it.
 //
 // A code is not enough by itself. Anyone can register with any address, or ask for any new one, and the address's owner would then
-// verify a stranger's account with one click. So it needs a session of the account. A new address needs the very session that has
-// shown the password.
+// verify a stranger's account with one click. So it needs a session of the account. A new address also needs the session that has
+// shown the password to last, so that ending a thief's session ends its code.
 const (
 	emailCodeLife = 24 * time.Hour
 	emailCodeEnd  = "0" // mail programs leave a final "-" or "_" out of a link
@@ -29,6 +29,7 @@ type emailCode struct {
 	Email     string `json:"e,omitempty"` // that the code was mailed to
 	ExpiresAt int64  `json:"t"`           // Unix milliseconds
 	Binding   string `json:"b,omitempty"` // the digest of emailBinding
+	Session   string `json:"s,omitempty"` // that has asked for a new address
 }
 
 func emailPurpose(user *state.User) string { return "email\x00" + user.ID }
@@ -45,7 +46,7 @@ func (s *Service) newEmailCode(c *edge.Call, user *state.User, sessionID, newEma
 		return "", err
 	}
 	binding := emailBinding(user, sessionID)
-	purpose, code := binding, emailCode{Email: newEmail, ExpiresAt: c.Now.Add(emailCodeLife).UnixMilli()}
+	purpose, code := binding, emailCode{Email: newEmail, Session: sessionID, ExpiresAt: c.Now.Add(emailCodeLife).UnixMilli()}
 	if s.state.Level() >= state.Level11 {
 		purpose, code.Email, code.Binding = emailPurpose(user), cmp.Or(newEmail, user.Email), state.HashDigest(binding)
 	}
@@ -71,6 +72,13 @@ func (s *Service) readEmailCode(c *edge.Call, user *state.User, text string) (em
 		return opens(binding) || code.Binding == state.HashDigest(binding)
 	}
 	bound := whole && (boundTo("") || boundTo(c.Principal.SessionID))
+	if !bound && genuine && code.Session != "" && boundTo(code.Session) {
+		asking, err := s.state.TokenAuth(code.Session, user.ID, "")
+		if err != nil {
+			return "", false, err
+		}
+		bound = asking != nil && asking.Session.EndedAt == 0
+	}
 	if !genuine && !bound {
 		return "", false, errEmailCode()
 	}
@@ -79,5 +87,5 @@ func (s *Service) readEmailCode(c *edge.Call, user *state.User, text string) (em
 
 // errEmailCode is not a 401, because clients sign the user out after one.
 func errEmailCode() error {
-	return web.Invalid("code", "is wrong, used or expired, or was asked for in another account or session; ask for a new one")
+	return web.Invalid("code", "is wrong, used or expired, or was asked for in another account, or in a session that has ended; ask for a new one")
 }

@@ -22,7 +22,7 @@ If the account is not yours, ignore this mail, and do not forward it.
 
 func (s *Service) changeLetter(code string) (subject, text string) {
 	return "Confirm your new e-mail address", fmt.Sprintf(`Somebody wants to use this e-mail address for an account at %s.
-To confirm it, open this link within a day, in the browser in which you asked:
+To confirm it, open this link within a day, and sign in to that account:
 
 %s
 

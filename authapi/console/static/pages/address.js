@@ -106,7 +106,7 @@ const addressUnchanged = (user) => linkResult({
   title: 'This link has changed nothing',
   body: [
     user.email && note(user.email_verified ? `${user.email} is already your verified address.` : `${user.email} is not verified yet.`),
-    html`<p>The link is used or expired, or belongs to another account. A link for a change of address works only in the browser that asked for it.</p>`,
+    html`<p>The link is used or expired, or belongs to another account. A link for a change of address also ends if you sign out where you asked for it.</p>`,
   ],
   next: !user.email_verified && [ownAddress({ user }), button('Not now', forgetMailedLink)],
 });

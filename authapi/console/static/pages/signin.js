@@ -43,7 +43,7 @@ export const passwordField = (label = 'Password', name = 'password') => !session
 
 /** What the sign-in says to the reader of a mail, by the link's kind. @type {Record<string, string>} */
 const reasons = {
-  verify: 'Sign in to confirm your address. If you are changing your address, open the link in the browser in which you asked. If you have not created an account, ignore the mail.',
+  verify: 'Sign in to confirm your address. If you have not created an account, ignore the mail.',
   invitation: 'To see the invitation, sign in to the account that has the invited address.',
 };
 

@@ -361,8 +361,7 @@ await task("change one's address", async () => {
   await cyra.submit('Change the address', { 'New address': 'cyra@lamps.example', Password: password });
   const { link } = await site.nextMail('cyra@lamps.example');
   const phone = await signedIn(link, 'cyra@example.com');
-  assert.match(await phone.submit('Verify my address'), /has changed nothing/);
-  await phone.sees('use the browser in which you asked');
+  assert.equal(await phone.submit('Verify my address'), 'Your address cyra@lamps.example is verified.');
   const tab = await cyra.openTab(link);
   assert.equal(await tab.submit('Verify my address'), 'Your address cyra@lamps.example is verified.');
   for (const visitor of [tab, phone]) {
