@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"strings"
 
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
@@ -156,7 +157,13 @@ func (c caller) explainMissing(scope string, p *web.Problem) *web.Problem {
 	if t := c.principal.Foreign; t != nil && t.UnreadPermissions {
 		p.Detail += "; the token's permissions claim gives scopes only if the issuer's claims.scopes names it"
 	}
-	if !c.unlisted(scope) || c.settings.ForeignScope(scope) {
+	if c.settings.ForeignScope(scope) {
+		if resource, _, ok := strings.Cut(scope, ":"); ok && c.principal.Foreign == nil {
+			p.Detail += "; only another issuer can grant it, because scopes.resources does not list " + resource
+		}
+		return p
+	}
+	if !c.unlisted(scope) {
 		return p
 	}
 	p = p.CausedBy(c.settings.SelfServiceSetting())
