@@ -17,7 +17,7 @@ const (
 )
 
 // AuditQuery lists the query parameters of an audit log.
-var AuditQuery = slices.Concat([]string{"organization_id", "event", "actor", "subject", "result", "request_id", "since", "until", "format"}, edge.PageQuery)
+var AuditQuery = slices.Concat([]string{"organization_id", "event", "actor", "subject", "about", "result", "request_id", "since", "until", "format"}, edge.PageQuery)
 
 func (s *Service) handleAuditLog(c *edge.Call) error {
 	filter, wrong := ReadAuditFilter(c.Query)
@@ -119,7 +119,7 @@ func (l *auditLog) aboutTestKey(e *state.AuditEvent) (bool, error) {
 func ReadAuditFilter(query func(name string) string) (filter state.AuditFilter, wrong []web.FieldError) {
 	filter = state.AuditFilter{
 		OrganizationID: query("organization_id"), Event: query("event"), ActorID: query("actor"), SubjectID: query("subject"), Result: query("result"),
-		RequestID: query("request_id"),
+		RequestID: query("request_id"), About: query("about"),
 	}
 	if !validEventFilter(filter.Event) {
 		wrong = append(wrong, web.FieldError{Field: "event", Detail: `must be an event's name, or the start of names and ".*"`})
@@ -129,6 +129,9 @@ func ReadAuditFilter(query func(name string) string) (filter state.AuditFilter, 
 	}
 	if len(filter.SubjectID) > maxSubjectLen {
 		wrong = append(wrong, web.FieldError{Field: "subject", Detail: "must be the id of what was changed or asked for"})
+	}
+	if len(filter.About) > maxSubjectLen {
+		wrong = append(wrong, web.FieldError{Field: "about", Detail: "must be the id of a user, a key or an owner"})
 	}
 	if len(filter.RequestID) > web.RequestIDMax {
 		wrong = append(wrong, web.FieldError{Field: "request_id", Detail: "must be the id of a request"})

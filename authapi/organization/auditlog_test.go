@@ -221,6 +221,20 @@ func TestAuditExport_EachOrganizationHasAPlace(t *testing.T) {
 	lines(t, e.Send("GET", "/api/v1/audit-logs?format=ndjson", p.Token, nil))
 }
 
+func TestAuditLog_AboutAnOwnerOrAUser(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	p := e.Register()
+	for _, owner := range []string{"acme", "globex"} {
+		e.Want(e.Send("DELETE", apitest.PathOf(e.KeyWith(p.Token, p.Org, object{"owner": owner})), p.Token, nil), 204, "")
+	}
+	for about, want := range map[string]int{"acme": 2, "hooli": 0, p.ID: 7} {
+		if got := apitest.EventNames(e.Events(p.Token, "?about="+about)); len(got) != want {
+			t.Errorf("%s: got %v, want %d events", about, got, want)
+		}
+	}
+}
+
 func TestAuditLog_Filters(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, nil)

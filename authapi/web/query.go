@@ -10,7 +10,7 @@ import (
 const maxQueryErrors = 20
 
 // idFilters are filters of lists that must not be empty.
-var idFilters = []string{"organization_id", "created_by", "actor", "subject", "owner", "prefix", "metadata", "enabled"}
+var idFilters = []string{"organization_id", "created_by", "actor", "subject", "about", "owner", "prefix", "metadata", "enabled"}
 
 // CheckQuery refuses query parameters that are not allowed, those that are there twice, and ids that are empty. A filter with
 // a typing error, or with a variable that a script did not set, would otherwise select everything.

@@ -48,7 +48,7 @@ var (
 
 // ListAuditEvents lists the audit log of all organizations, the newest event first.
 var ListAuditEvents = get[operator.AuditPage]("/v1/audit", Read,
-	"organization_id", "event", "actor", "subject", "result", "request_id", "since", "until", "limit", "cursor")
+	"organization_id", "event", "actor", "subject", "about", "result", "request_id", "since", "until", "limit", "cursor")
 
 // NoteRequest is the body of calls that need nothing but a reason.
 type NoteRequest struct {

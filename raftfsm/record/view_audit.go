@@ -3,6 +3,7 @@ package record
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 
 	"sluice/raftfsm/state"
@@ -58,10 +59,14 @@ func (v *View) Audit(filter state.AuditFilter, before string, limit int) (events
 			}
 			id = string(rest[8:])
 			event, err := find[state.AuditEvent](r, Audit.Timed(at, id))
+			wanted := err == nil && event != nil && selected(filter, event)
+			if wanted && filter.About != "" {
+				wanted, err = isAbout(r, event, filter.About)
+			}
 			switch {
 			case err != nil:
 				return false, err
-			case event == nil || !selected(filter, event):
+			case !wanted:
 			case len(events) == limit:
 				next = events[limit-1].ID
 				return false, nil
@@ -72,6 +77,18 @@ func (v *View) Audit(filter state.AuditFilter, before string, limit int) (events
 		})
 	})
 	return events, next, err
+}
+
+// isAbout reports whether an event matches state.AuditFilter.About.
+func isAbout(r Reader, event *state.AuditEvent, id string) (bool, error) {
+	if event.ActorID == id || event.SubjectID == id || slices.Contains(event.Detail, state.Pair{Name: "owner", Value: id}) {
+		return true, nil
+	}
+	if !strings.HasPrefix(event.SubjectID, "key_") {
+		return false, nil
+	}
+	key, err := find[state.APIKey](r, APIKey.Key(event.SubjectID))
+	return key != nil && key.Owner == id, err
 }
 
 func selected(filter state.AuditFilter, event *state.AuditEvent) bool {

@@ -388,6 +388,7 @@ type AuditFilter struct {
 	Event          string // an exact event, or a prefix that ends in ".*"
 	ActorID        string
 	SubjectID      string
+	About          string // the actor, the subject, or the owner of the key or balance that is the subject
 	Result         string // "success", "failure", "denied"
 	Since          int64  // Unix milliseconds, inclusive
 	Until          int64  // Unix milliseconds, exclusive

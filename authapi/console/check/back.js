@@ -29,9 +29,10 @@ async function leaveAndReturn({ page }, meanwhile, awaited) {
   return text;
 }
 
-/** Signs out in another tab. @param {Visitor} visitor @param {string} url */
-async function signOutElsewhere(visitor, url) {
+/** Signs out in another tab. @param {Visitor} visitor @param {string} url @param {boolean} tells whether the other tabs hear of it */
+async function signOutElsewhere(visitor, url, tells = false) {
   const tab = await visitor.page.context().newPage();
+  if (!tells) await tab.addInitScript(() => (BroadcastChannel.prototype.postMessage = () => {})); // or the browser would drop the page that it keeps
   await tab.goto(url);
   await tab.getByRole('button', { name: 'Sign out' }).click();
   await tab.getByRole('heading', { name: 'Sign in' }).waitFor();
@@ -67,6 +68,10 @@ try {
     const url = visitor.page.url();
     assert.doesNotMatch(await leaveAndReturn(visitor, () => signOutElsewhere(visitor, url), /Sign in/), secret);
     console.log(`ok   "Back" shows ${secret} only while the session lasts`);
+    const idle = await open();
+    await signOutElsewhere(idle, url, true);
+    await idle.page.getByRole('heading', { name: 'Sign in' }).waitFor();
+    console.log(`ok   a sign-out takes ${secret} out of another tab`);
   }
 } catch (error) {
   process.exitCode = 1;

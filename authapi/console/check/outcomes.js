@@ -90,6 +90,31 @@ const steps = {
     await support.inspect('why-for-support');
   },
 
+  async 'Escape does not close a new secret'() {
+    const { id } = JSON.parse(await cluster.shell('sluice key create Rotated --organization default --owner cus_1 --output json'));
+    await goTo(operator, `keys/${id}`);
+    await operator.change('Rotate');
+    await operator.control('Done').waitFor();
+    for (let i = 0; i < 3; i++) {
+      await operator.page.keyboard.press('Escape');
+      await operator.drawn();
+    }
+    assert.match(await operator.page.locator('dialog[open]').innerText(), /sk_live_\w{30}/);
+    await operator.press('Done');
+  },
+
+  async 'the audit log of an owner has its keys and credits, and takes the name of an actor'() {
+    for (const visitor of [support, operator]) {
+      await goTo(visitor, `owners/cus_1?org=${organization_id}`);
+      await visitor.page.getByRole('main').getByRole('link', { name: 'Audit' }).press('Enter');
+      for (const event of ['api_key.rotated', 'balance.granted']) await visitor.row('Events', event).waitFor();
+      await visitor.fill({ Actor: 'sam' });
+      await visitor.press('Filter');
+      await visitor.row('Events', 'api_key.rotated').waitFor({ state: 'detached' });
+      await visitor.row('Events', 'balance.granted', 'goodwill').waitFor();
+    }
+  },
+
   async 'a long list is sorted only when all of it is loaded'() {
     const lines = Array.from({ length: 1100 }, (_, i) => ({ type: 'api_key', organization_id, name: `Old ${i}`, key: `an-imported-key-of-the-test-${i}`, scopes: [] }));
     writeFileSync(join(cluster.dir, 'keys.ndjson'), lines.map((line) => `${JSON.stringify(line)}\n`).join(''));

@@ -74,10 +74,15 @@ const dialog = component((/** @type {{what: Change<unknown>}} */ { what }) => {
     }
     reload();
   }
-  // Escape must not throw away a secret that is shown only once.
+  // Escape must not throw away a secret that is shown only once. A browser closes the dialog at the second press, whatever the page says.
   const cancel = (/** @type {Event} */ event) => (busy || result) && event.preventDefault();
+  function closed() {
+    if (open.get() !== what) return;
+    if (busy || result) element.current?.showModal();
+    else open.set(null);
+  }
   const confirmed = !what.confirm || values?.confirm === what.confirm;
-  return html`<dialog ref=${element} aria-labelledby="change" onCancel=${cancel} onClose=${() => open.get() === what && open.set(null)}>
+  return html`<dialog ref=${element} aria-labelledby="change" onCancel=${cancel} onClose=${closed}>
     <form class="stack" onInput=${read} onSubmit=${submit((values) => run(() => send(values)))}>
       <h2 id="change">${what.title}</h2>
       ${result ? html`<div class="stack" key="result">${result}<div class="row end">${button('Done', close, { look: 'primary' })}</div></div>` : html`

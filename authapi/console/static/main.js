@@ -62,12 +62,15 @@ const content = component((/** @type {Place} */ at) => {
   return ((at.id && entry.one) || entry.all)({ ...at });
 });
 
+/** A session's cookie belongs to the name by which the page calls this machine. @param {string} url */
+const onSameHost = (url) => (location.hostname === 'localhost' ? url.replace('//127.0.0.1:', '//localhost:') : url);
+
 const lostNotice = component((/** @type {{since: number}} */ { since }) => {
   useData(() => admin('GET /console/session').send(), '', live);
   const others = otherNodes.use();
   return html`<div role="alert">${note([
     html`<strong>No response since ${clock(since)}.</strong> The page shows what it knew then, and keeps trying.`,
-    others.length > 0 && row('Other nodes:', others.map((node) => link(node.name, node.console_url + location.hash))),
+    others.length > 0 && row('Other nodes:', others.map((node) => link(node.name, onSameHost(node.console_url) + location.hash))),
   ], 'warn')}</div>`;
 });
 
@@ -76,8 +79,16 @@ const staleNotice = component(() => {
   return error && html`<div role="alert">${note(html`<strong>Not up to date.</strong> ${sentence(error.message)} The page keeps trying.`, 'warn')}</div>`;
 });
 
+// Tabs share their session, so a sign-out empties them all.
+const tabs = new BroadcastChannel('sign-out');
+tabs.addEventListener('message', () => {
+  render(null, document.body);
+  location.replace(location.pathname);
+});
+
 async function signOut() {
   await (isOperator() ? admin('DELETE /console/session') : api('post', '/api/v1/auth/logout', {})).send();
+  tabs.postMessage(null);
   location.replace(location.pathname);
 }
 

@@ -62,7 +62,7 @@ func CheckQuery(r *http.Request, known []string) error {
 			detail = name + " is not known"
 		case len(values) > 1:
 			detail = name + " occurs twice"
-		case values[0] == "" && (strings.HasSuffix(name, "_id") || slices.Contains([]string{"actor", "subject", "owner", "prefix", "metadata", "enabled"}, name)):
+		case values[0] == "" && (strings.HasSuffix(name, "_id") || slices.Contains([]string{"actor", "subject", "about", "owner", "prefix", "metadata", "enabled"}, name)):
 			detail = name + " is empty: leave the parameter out to select all"
 		default:
 			continue

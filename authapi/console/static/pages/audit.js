@@ -27,21 +27,40 @@ const details = (e) => Object.entries(e.detail)
   .filter(([, value]) => value !== e.subject.id)
   .map(([name, value], i) => [i > 0 && ' · ', `${name}: `, detailValue(value)]);
 
+/** Returns the id of the user or key that the table shows under a name. Any other text, such as an operator's name, stays. @param {string | undefined} name */
+async function idOf(name) {
+  if (!name || kindOf(name)) return name;
+  const id = organizationID();
+  if (isOperator()) {
+    const user = (await admin('GET /v1/users', { query: { search: name } }).send()).data.find(({ username }) => username === name);
+    if (user) return user.id;
+  } else {
+    for await (const page of everything((cursor) => api('get', '/api/v1/organizations/{id}/members', { path: { id }, query: { limit: 200, cursor } }))) {
+      const member = page.data.find(({ username }) => username === name);
+      if (member) return member.user_id;
+    }
+  }
+  const query = { organization_id: id, search: name };
+  const keys = await (isOperator() ? admin('GET /v1/keys', { query }) : api('get', '/api/v1/api-keys', { query })).send();
+  return keys.data.find((k) => k.name === name)?.id ?? name;
+}
+
 export const audit = component((/** @type {Place} */ { query }) => {
-  const { event, actor, subject, request_id, since, until } = query;
+  const { event, actor, subject, about, request_id, since, until } = query;
   const result = /** @type {Schemas['AuditEvent']['result']} */ (query.result);
-  const filter = { organization_id: organizationID(), event, actor, subject, result, request_id, since, until };
-  /** @param {{cursor?: string, limit?: number, format?: 'ndjson'}} more */
+  const filter = { organization_id: organizationID(), event, actor, subject, about, result, request_id, since, until };
+  /** @param {{actor?: string, cursor?: string, limit?: number, format?: 'ndjson'}} more */
   function read(more) {
     const input = { query: { ...filter, ...more } };
     return isOperator() ? admin('GET /v1/audit', input) : api('get', '/api/v1/audit-logs', input);
   }
   async function exportAll() {
     const parts = [];
+    const by = await idOf(actor);
     if (isOperator()) {
-      for await (const page of everything((cursor) => read({ cursor, limit: 200 }))) parts.push(new Blob(page.data.map((e) => `${JSON.stringify(e)}\n`)));
+      for await (const page of everything((cursor) => read({ actor: by, cursor, limit: 200 }))) parts.push(new Blob(page.data.map((e) => `${JSON.stringify(e)}\n`)));
     } else {
-      parts.push(await read({ format: 'ndjson' }).file());
+      parts.push(await read({ actor: by, format: 'ndjson' }).file());
     }
     download('audit.ndjson', parts);
   }
@@ -51,7 +70,8 @@ export const audit = component((/** @type {Place} */ { query }) => {
     failure(error),
     filters([
       field({ label: 'Event', name: 'event', value: event, placeholder: 'such as api_key.*' }),
-      field({ label: 'Actor id', name: 'actor', value: actor }),
+      field({ label: 'About', name: 'about', value: about, placeholder: 'an owner, or an id' }),
+      field({ label: 'Actor', name: 'actor', value: actor, placeholder: 'a name or an id' }),
       field({ label: 'Subject id', name: 'subject', value: subject }),
       field({ label: 'Request id', name: 'request_id', value: request_id }),
       isOperator() && organizationField({ name: 'org', value: organizationID() }),
@@ -59,7 +79,7 @@ export const audit = component((/** @type {Place} */ { query }) => {
       field({ label: 'From', name: 'since', type: 'datetime-local', value: toLocal(since) }),
       field({ label: 'Until', name: 'until', type: 'datetime-local', value: toLocal(until) }),
     ], (v) => ({ ...v, since: fromLocal(v.since), until: fromLocal(v.until) })),
-    card('', pages('Events', useList((cursor) => read({ cursor }).send(), filter), empty('No events', 'Every change and every failed sign-in appears here. Clear a filter to see more.'), [
+    card('', pages('Events', useList(async (cursor) => read({ actor: await idOf(actor), cursor }).send(), filter), empty('No events', 'Every change and every failed sign-in appears here. Clear a filter to see more.'), [
       ['Time', 4.5, (e) => time(e.at)],
       ['Event', 9, (e) => [
         e.event, ' ', e.result !== 'success' && tag(e.result, 'bad'),

@@ -95,7 +95,7 @@ export const overview = component((/** @type {Place} */ { query }) => {
     html`<div class="columns live">
       ${plot({ ...axes, title: 'Requests', lines: lines(outcomes), ifEmpty: 'Send a request to see it here.' })}
       ${plot({ ...axes, title: 'Time, p99', unit: 'slowest node', peaks: true, lines: lines(latencies), format: duration, least: 0.0001, ifEmpty: 'No checks in this time.' })}
-      ${plot({ ...axes, title: 'Refusals by policy', lines: data ? refusals(data) : [], ifEmpty: 'No limit has refused anything.' })}
+      ${plot({ ...axes, title: 'Refusals by policy', lines: data ? refusals(data) : [], ifEmpty: data ? 'No limit has refused anything.' : 'No figures have come.' })}
     </div>`,
     readable && busiest({ org: '' }),
   ];

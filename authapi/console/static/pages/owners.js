@@ -73,7 +73,7 @@ export const owner = component((/** @type {Place} */ { id, query }) => {
   const plans = useChoices(org).data?.choices?.plans;
   const sells = Boolean(organization?.seller) && mayManage();
   return [
-    heading(o?.name ?? id, link('Why?', to('why', { org, subject: id, kind: 'owner' }), 'button'), link('Audit', to('audit', { org, subject: id }), 'button'),
+    heading(o?.name ?? id, link('Why?', to('why', { org, subject: id, kind: 'owner' }), 'button'), link('Audit', to('audit', { org, about: id }), 'button'),
       o && mayManage() && [
         button('New key', () => createKey(org, id)),
         button('Rename', () => rename(o)),

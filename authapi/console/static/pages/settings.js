@@ -110,7 +110,7 @@ export const settings = component(() => {
       <div class="stack">${card(`Version ${from}${edited ? ', edited' : ''}`, [
         field({
           label: 'Limits, plans, policies and routes, as TOML', name: 'text', rows: 22, value: text,
-          hint: 'These settings are in force. Once you apply a change, each section here replaces that section of each node’s own file.',
+          hint: `${edited ? 'This draft is not in force yet.' : 'These settings are in force.'} Once you apply a change, each section here replaces that section of each node’s own file.`,
           onInput: (/** @type {{target: HTMLTextAreaElement}} */ { target }) => draft.set(target.value === current ? null : { text: target.value, from }),
         }),
         row(

@@ -45,7 +45,7 @@ export const user = component((/** @type {Place} */ { id }) => {
   const state = useData(() => loadUser(id), id);
   const p = state.data;
   return [
-    heading(p?.username || 'User', link('Why?', href('why', { subject: id }), 'button'), link('Audit', href('audit', { actor: id }), 'button'),
+    heading(p?.username || 'User', link('Why?', href('why', { subject: id }), 'button'), link('Audit', href('audit', { about: id }), 'button'),
       p && !p.deleted_at && mayOperate() && [
         button('Set e-mail', () => setEmail(p)),
         button('Reset password', () => resetPassword(p)),
