@@ -5,11 +5,13 @@ import (
 	"maps"
 	"slices"
 
+	"sluice/authapi/issuer"
+	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 )
 
 // checkClaimLimits refuses a policy that counts by a reserved header which no issuer fills.
-func checkClaimLimits(policies []Policy, issuers []Issuer) error {
+func checkClaimLimits(policies []policy.Policy, issuers []issuer.Settings) error {
 	var filled []string
 	for i := range issuers {
 		filled = slices.AppendSeq(filled, maps.Keys(issuers[i].Headers))

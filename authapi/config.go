@@ -10,27 +10,33 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"sluice/authapi/account/oauth"
+	"sluice/authapi/account/password"
 	"sluice/authapi/apiconfig"
+	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
+	"sluice/authapi/edge/identity"
 	"sluice/authapi/explain"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/usage"
+	"sluice/authapi/web"
 	"sluice/limiter"
 )
 
 // Config is everything a Server needs. It is taken by value and frozen.
 type Config struct {
-	State   State
-	Cluster Cluster
-	Limits  Limits
-	Sealer  Sealer
+	State   cluster.State
+	Cluster cluster.Cluster
+	Limits  policy.Limits
+	Sealer  credential.Sealer
 	// HashWorker hashes passwords outside this process. If it is nil, the server hashes them itself.
-	HashWorker HashWorker
-	Clock      Clock        // nil: time.Now
-	Logger     *slog.Logger // nil: discards
-	Tracer     trace.Tracer // nil: requests are not traced, and traceparent passes gateway routes as it is
-	Version    string       // shown by /api/v1/health
+	HashWorker password.HashWorker
+	Clock      cluster.Clock // nil: time.Now
+	Logger     *slog.Logger  // nil: discards
+	Tracer     trace.Tracer  // nil: requests are not traced, and traceparent passes gateway routes as it is
+	Version    string        // shown by /api/v1/health
 	NodeID     string
 	Members    func() int // the cluster's size, for Gubernator's clients; nil: 1
 	// Nodes asks the cluster's members why requests were refused. nil: answers have only this server's refusals, and no counters.
@@ -64,9 +70,9 @@ type Config struct {
 	PassesTCP bool
 
 	// Identity names the headers that tell applications who asks.
-	Identity IdentityHeaders
+	Identity identity.Headers
 	// Issuers are the other issuers whose tokens are accepted.
-	Issuers []Issuer
+	Issuers []issuer.Settings
 	// IssuerDir is where their keys are kept across restarts. It is created when needed. "": nowhere.
 	IssuerDir string
 	// IssuerPeers asks the other nodes for keys that this node cannot fetch. It may be nil. Otherwise see [Server.IssuerKeys].
@@ -82,11 +88,11 @@ type Config struct {
 	// Mail says how mail to users is sent. Zero: none is sent.
 	Mail apiconfig.Mail
 
-	CORS   CORSConfig
+	CORS   web.CORSConfig
 	Auth   AuthConfig
-	OAuth  OAuthConfig
-	Limit  LimitConfig
-	Routes []Route
+	OAuth  oauth.Settings
+	Limit  policy.LimitConfig
+	Routes []route.Route
 	// RoutesDefaultAllow lets a described request that matches no route through (routes_default = "allow").
 	RoutesDefaultAllow bool
 	// NoPreflights makes a CORS preflight meet its route's rules like any other request (cors.forward_preflights = false).

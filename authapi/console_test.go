@@ -9,6 +9,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/route"
 )
 
 // consoleOf signs p in to the console and returns a function that calls the API as its page does.
@@ -25,10 +26,10 @@ func consoleOf(e *apitest.API, j apitest.Jar, p apitest.Person, host string) fun
 }
 
 // echoRoute returns a gateway route whose upstream answers with the cookies that it gets.
-func echoRoute(t *testing.T, prefix string) authapi.Route {
+func echoRoute(t *testing.T, prefix string) route.Route {
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "upstream:", r.Header.Get("Cookie")) }))
 	t.Cleanup(upstream.Close)
-	return authapi.Route{Name: "app", PathPrefix: prefix, Upstream: upstream.URL, Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true, Cost: 1}}}
+	return route.Route{Name: "app", PathPrefix: prefix, Upstream: upstream.URL, Rules: []route.RouteRule{{Methods: []string{"*"}, Anonymous: true, Cost: 1}}}
 }
 
 func TestConsole_SessionsWithoutCookieSessions(t *testing.T) {
@@ -79,12 +80,12 @@ func TestConsole_GivesWayToGatewayRoutes(t *testing.T) {
 	echo := echoRoute(t, "/app")
 	var live authapi.LiveConfig
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
-		c.Routes, c.Console.Echo = []authapi.Route{echo}, echo.Upstream
+		c.Routes, c.Console.Echo = []route.Route{echo}, echo.Upstream
 		live = c.Live()
 	})
 	j := apitest.Jar{}
 	call := consoleOf(e, j, e.Register(), "sluice.example")
-	live.Routes = []authapi.Route{echoRoute(t, "/app")}
+	live.Routes = []route.Route{echoRoute(t, "/app")}
 	if err := e.Server.SetLive(live); err != nil {
 		t.Fatal(err)
 	}
@@ -106,7 +107,7 @@ func TestConsole_GivesWayToGatewayRoutes(t *testing.T) {
 func TestConsole_OwnHost(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
-		c.Routes, c.Console.Host, c.APIHosts = []authapi.Route{echoRoute(t, "/")}, "console.example", []string{"127.0.0.1"}
+		c.Routes, c.Console.Host, c.APIHosts = []route.Route{echoRoute(t, "/")}, "console.example", []string{"127.0.0.1"}
 	})
 	j := apitest.Jar{}
 	call := consoleOf(e, j, e.Register(), "Console.example:8080")

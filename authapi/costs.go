@@ -4,6 +4,7 @@ import (
 	"sluice/authapi/gateway"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/price"
+	"sluice/authapi/policy/route"
 	"sluice/limiter"
 )
 
@@ -34,6 +35,6 @@ func (s *Server) LostSlots() uint64 { return s.gateway.LostSlots() }
 type Unpayable = policy.Unpayable
 
 // UnpayableCosts returns each such pair of rule and limit. Limits of 0 are left out.
-func UnpayableCosts(limits LimitConfig, routes []Route) []Unpayable {
+func UnpayableCosts(limits policy.LimitConfig, routes []route.Route) []Unpayable {
 	return policy.UnpayableCosts(limits, routes)
 }

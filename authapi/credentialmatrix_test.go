@@ -6,6 +6,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/operator"
+	"sluice/authapi/policy/route"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -59,7 +61,7 @@ func TestDoor_Matrix(t *testing.T) {
 	paid := []string{"pro"}
 	configure := func(c *authapi.Config) {
 		c.Limit.Plans = map[string]limiter.Rule{"pro": apitest.Rule(2e6), "trial": apitest.Rule(3e6)}
-		c.Routes = []authapi.Route{{PathPrefix: "/events", Upstream: apitest.CookieEcho(t), Cookies: true, Rules: []authapi.RouteRule{
+		c.Routes = []route.Route{{PathPrefix: "/events", Upstream: apitest.CookieEcho(t), Cookies: true, Rules: []route.RouteRule{
 			{Methods: []string{"GET"}, Scopes: []string{"events:read"}, Plans: paid},
 			{Methods: []string{"*"}, Scopes: []string{"events:write"}, Plans: paid},
 		}}}
@@ -85,7 +87,7 @@ func TestDoor_Matrix(t *testing.T) {
 		}
 	}
 	for _, plan := range []string{"trial", "pro", ""} {
-		if _, err := open.Server.SetPlan(t.Context(), authapi.Operator{}, team, plan); err != nil {
+		if _, err := open.Server.SetPlan(t.Context(), operator.Operator{}, team, plan); err != nil {
 			t.Fatal(err)
 		}
 		for registration, e := range map[string]*apitest.API{"open": open, "closed": closed} {

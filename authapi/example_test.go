@@ -10,6 +10,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest/authtest"
+	"sluice/authapi/policy"
 )
 
 // This program serves the API from fakes in memory, and sends three requests under a limit of two.
@@ -23,7 +24,7 @@ func ExampleNew() {
 		Limits:  authtest.NewLimits(clock),
 		Sealer:  authtest.NewSealer(),
 		Clock:   clock.Now,
-		Limit:   authapi.DefaultLimits(),
+		Limit:   policy.DefaultLimits(),
 	}
 	cfg.Limit.Anonymous.Limit = 2
 	server, err := authapi.New(cfg)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
 	"sluice/authapi/edge/conn"
 	"sluice/authapi/tick"
@@ -17,10 +18,10 @@ import (
 func (s *Server) SetDraining() { s.draining.Store(true) }
 
 // checks returns the node's health checks together with the server's. ready is true if no check has failed.
-func (s *Server) checks() (list []HealthCheck, ready bool) {
+func (s *Server) checks() (list []cluster.HealthCheck, ready bool) {
 	list = s.cfg.Cluster.Health()
 	if s.draining.Load() || s.shutDown.Load() {
-		list = append(list[:len(list):len(list)], HealthCheck{Name: "draining", Err: errDraining})
+		list = append(list[:len(list):len(list)], cluster.HealthCheck{Name: "draining", Err: errDraining})
 	}
 	if check, ok := s.ProxyCheck(); ok {
 		list = append(list[:len(list):len(list)], check)
@@ -46,8 +47,8 @@ func (s *Server) handleReadyz(c *edge.Call) error {
 }
 
 // passes reports whether /readyz returns 200 with these checks and query parameters.
-func (s *Server) passes(list []HealthCheck, noleader, fresh bool) bool {
-	fails := slices.ContainsFunc(list, func(check HealthCheck) bool { return check.Fails(noleader, fresh) })
+func (s *Server) passes(list []cluster.HealthCheck, noleader, fresh bool) bool {
+	fails := slices.ContainsFunc(list, func(check cluster.HealthCheck) bool { return check.Fails(noleader, fresh) })
 	return !fails && (!fresh || s.cfg.Cluster.Fresh())
 }
 
@@ -74,7 +75,7 @@ type soleMember interface {
 	Sole() bool
 }
 
-func (s *Server) standing(list []HealthCheck) (standing conn.Standing) {
+func (s *Server) standing(list []cluster.HealthCheck) (standing conn.Standing) {
 	switch {
 	case !s.passes(list, true, false):
 		standing = conn.Failing
@@ -171,9 +172,9 @@ func (s *Server) Serves() bool {
 }
 
 // servingChecks is checks for probes that cannot ask with ?noleader, such as those of gRPC.
-func (s *Server) servingChecks() (list []HealthCheck, serves bool) {
+func (s *Server) servingChecks() (list []cluster.HealthCheck, serves bool) {
 	list, _ = s.checks()
-	return list, !slices.ContainsFunc(list, func(check HealthCheck) bool { return check.Err != nil && !check.Tolerated })
+	return list, !slices.ContainsFunc(list, func(check cluster.HealthCheck) bool { return check.Err != nil && !check.Tolerated })
 }
 
 // errDraining is the reason of /readyz while the node is being shut down.
@@ -181,11 +182,11 @@ var errDraining = errors.New("shutting down")
 
 // ProxyCheck returns the health check that warns of a proxy that seems to be missing in the trusted ones. ok is false if there was
 // no sign of one in the last ten minutes. Safe for concurrent use.
-func (s *Server) ProxyCheck() (check HealthCheck, ok bool) {
+func (s *Server) ProxyCheck() (check cluster.HealthCheck, ok bool) {
 	for _, kind := range warning.Kinds {
 		if kind.Check != "" && s.warnings.IsOn(kind) {
-			return HealthCheck{Name: "trusted_proxies", Degraded: kind.Check}, true
+			return cluster.HealthCheck{Name: "trusted_proxies", Degraded: kind.Check}, true
 		}
 	}
-	return HealthCheck{}, false
+	return cluster.HealthCheck{}, false
 }

@@ -8,6 +8,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/cluster"
+	"sluice/authapi/policy/route"
 )
 
 // Balancers that ask by OPTIONS get what GET gives, at / too, and as often as they like.
@@ -19,7 +21,7 @@ func TestHealth_ByOptions(t *testing.T) {
 	e := apitest.StartRealTime(t, func(c *authapi.Config) {
 		c.CORS.Origins = []string{apitest.PageOrigin}
 		c.Limit.Anonymous, c.Limit.Documents = apitest.Rule(0), apitest.Rule(1)
-		c.Routes = []authapi.Route{{Name: "all", PathPrefix: "/", Rules: []authapi.RouteRule{{Methods: []string{"*"}}}}} // of the check alone
+		c.Routes = []route.Route{{Name: "all", PathPrefix: "/", Rules: []route.RouteRule{{Methods: []string{"*"}}}}} // of the check alone
 	})
 	ask := func(request string, status int) {
 		t.Helper()
@@ -39,8 +41,8 @@ func TestHealth_ByOptions(t *testing.T) {
 	}
 	ask("OPTIONS /livez HTTP/1.0\r\n\r\n", 200)
 	// A route's upstream answers for itself.
-	covered := apitest.StartGateway(t, func(w http.ResponseWriter, r *http.Request) { w.Header().Set("X-Upstream", r.Method) }, func(_ *authapi.Config, r *authapi.Route) {
-		r.PathPrefix, r.Rules = "/", []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}}
+	covered := apitest.StartGateway(t, func(w http.ResponseWriter, r *http.Request) { w.Header().Set("X-Upstream", r.Method) }, func(_ *authapi.Config, r *route.Route) {
+		r.PathPrefix, r.Rules = "/", []route.RouteRule{{Methods: []string{"*"}, Anonymous: true}}
 	})
 	if a := covered.Do("OPTIONS", "/", ""); a.Header.Get("X-Upstream") != "OPTIONS" {
 		t.Errorf("a covered path: %d %v", a.Status, a.Header)
@@ -54,14 +56,14 @@ func TestHealth_ByOptions(t *testing.T) {
 func TestHealth_NoLeader(t *testing.T) {
 	t.Parallel()
 	e := apitest.Start(t, nil)
-	electing := authapi.HealthCheck{Name: "leader", Err: errors.New("no leader known"), Electing: true}
+	electing := cluster.HealthCheck{Name: "leader", Err: errors.New("no leader known"), Electing: true}
 	for name, tt := range map[string]struct {
-		checks []authapi.HealthCheck
+		checks []cluster.HealthCheck
 		status int
 	}{
-		"an election":         {[]authapi.HealthCheck{electing}, 200},
-		"too long without":    {[]authapi.HealthCheck{{Name: "leader", Err: electing.Err}}, 503},
-		"another check fails": {[]authapi.HealthCheck{electing, {Name: "clock", Err: errors.New("off")}}, 503},
+		"an election":         {[]cluster.HealthCheck{electing}, 200},
+		"too long without":    {[]cluster.HealthCheck{{Name: "leader", Err: electing.Err}}, 503},
+		"another check fails": {[]cluster.HealthCheck{electing, {Name: "clock", Err: errors.New("off")}}, 503},
 	} {
 		e.Cluster.SetHealth(tt.checks...)
 		if plain, got := e.Do("GET", "/readyz", "").Status, e.Do("GET", "/readyz?noleader", "").Status; plain != 503 || got != tt.status {
@@ -76,7 +78,7 @@ func TestHealth_NoLeader(t *testing.T) {
 func TestHealth(t *testing.T) {
 	t.Parallel()
 	e := apitest.Start(t, func(c *authapi.Config) { c.Limit.Anonymous = apitest.Rule(3) })
-	e.Cluster.SetHealth(authapi.HealthCheck{Name: "leader", Detail: "node-a"})
+	e.Cluster.SetHealth(cluster.HealthCheck{Name: "leader", Detail: "node-a"})
 	for _, path := range []string{"/livez", "/readyz", "/readyz?verbose"} {
 		for range 5 {
 			a := e.Do("GET", path, "", "X-API-Key", "bad")
@@ -97,7 +99,7 @@ func TestHealth(t *testing.T) {
 	if want := `{"status":"ready","node_id":"node-a","version":"1.2.3","leader":true,"time":"2026-03-04T05:06:07Z","checks":[{"name":"leader","ok":true,"detail":"node-a"}]}`; a.Body != want {
 		t.Errorf("health = %s, want %s", a.Body, want)
 	}
-	e.Cluster.SetHealth(authapi.HealthCheck{Name: "leader", Err: errors.New("none known")}, authapi.HealthCheck{Name: "horizon"})
+	e.Cluster.SetHealth(cluster.HealthCheck{Name: "leader", Err: errors.New("none known")}, cluster.HealthCheck{Name: "horizon"})
 	a = e.Do("GET", "/readyz?verbose", "")
 	if want := "[-] leader: none known\n[+] horizon: ok\nnot ready\n"; a.Status != 503 || a.Body != want {
 		t.Errorf("readyz = %d %q, want 503 %q", a.Status, a.Body, want)

@@ -6,15 +6,18 @@ import (
 	"fmt"
 	"strings"
 
+	"sluice/authapi/edge"
+	"sluice/authapi/edge/identity"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 )
 
 // checkIssuers returns all mistakes in the settings of other issuers, and in what rules require of them.
-func checkIssuers(list []Issuer, routes []Route) (err error) {
+func checkIssuers(list []issuer.Settings, routes []route.Route) (err error) {
 	policy.CheckRequire(routes, list, func(i, rule int, wrong error) {
 		wrong = fmt.Errorf("rules[%d].require: %w", rule, wrong)
-		err = errors.Join(err, &RouteError{Index: i, Name: cmp.Or(routes[i].Name, fmt.Sprint(i+1)), Err: wrong})
+		err = errors.Join(err, &route.RouteError{Index: i, Name: cmp.Or(routes[i].Name, fmt.Sprint(i+1)), Err: wrong})
 	})
 	if len(list) == 0 {
 		return cmp.Or(err, checkOwnScopes(routes))
@@ -24,7 +27,7 @@ func checkIssuers(list []Issuer, routes []Route) (err error) {
 	}
 	for i := range list {
 		for name := range list[i].Headers {
-			if problem := IdentityHeaderProblem(name); problem != "" {
+			if problem := identity.NameProblem(name); problem != "" {
 				err = errors.Join(err, fmt.Errorf("issuer %d: header %q: %s", i, name, problem))
 			}
 		}
@@ -33,12 +36,12 @@ func checkIssuers(list []Issuer, routes []Route) (err error) {
 }
 
 // checkOwnScopes refuses rules with scopes in a form that only other issuers use.
-func checkOwnScopes(routes []Route) error {
-	for i, route := range routes {
-		for _, rule := range route.Rules {
+func checkOwnScopes(routes []route.Route) error {
+	for i, r := range routes {
+		for _, rule := range r.Rules {
 			for _, scope := range rule.Scopes {
 				if scope != "*" && strings.IndexByte(scope, ':') <= 0 {
-					return &RouteError{Index: i, Name: cmp.Or(route.Name, fmt.Sprint(i+1)), Err: fmt.Errorf("scope %q is not <resource>:<action>", scope)}
+					return &route.RouteError{Index: i, Name: cmp.Or(r.Name, fmt.Sprint(i+1)), Err: fmt.Errorf("scope %q is not <resource>:<action>", scope)}
 				}
 			}
 		}
@@ -47,12 +50,12 @@ func checkOwnScopes(routes []Route) error {
 }
 
 // CheckCredential calls [edge.Edge.CheckCredential].
-func (s *Server) CheckCredential(text string) (CredentialReport, error) {
+func (s *Server) CheckCredential(text string) (edge.CredentialReport, error) {
 	return s.edge.CheckCredential(text)
 }
 
 // Issuers calls [issuer.Registry.Counts].
-func (s *Server) Issuers() []IssuerCount { return s.credentials.Issuers().Counts() }
+func (s *Server) Issuers() []issuer.Count { return s.credentials.Issuers().Counts() }
 
 // IssuerKeys returns the calls by which a node shares issuers' keys with its peers. With Config.IssuerPeers, call its Start.
 func (s *Server) IssuerKeys() issuer.Exchange { return s.credentials.Issuers().Exchange() }

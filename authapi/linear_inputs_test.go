@@ -12,6 +12,8 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 )
 
 func listHeader(name, each string) growth { return growth{"<lines>", name + ": ", each, "\r\n"} }
@@ -78,10 +80,10 @@ func startReaders(t *testing.T, maxHeader int) []reader {
 		c.MaxHeader = maxHeader
 		c.Limit.Documents = apitest.Rule(1e6)
 		apitest.TrustIssuer(c, foreign)
-		rules := []authapi.RouteRule{{Methods: []string{"*"}}}
-		cors := &authapi.RouteCORS{CORSConfig: c.CORS}
+		rules := []route.RouteRule{{Methods: []string{"*"}}}
+		cors := &route.RouteCORS{CORSConfig: c.CORS}
 		places := []string{"x-api-key", "basic", "query:key"}
-		c.Routes = []authapi.Route{
+		c.Routes = []route.Route{
 			{Name: "app", PathPrefix: "/app", Upstream: up.url, Rules: rules, Cookies: true},
 			{Name: "pages", PathPrefix: "/pages", Upstream: up.url, Rules: rules, CORS: cors, Credentials: places, StripPrefix: true},
 			{Name: "chat", PathPrefix: "/chat", Upstream: up.url, Rules: rules, IncludeUsage: true, TagField: "model"},
@@ -93,13 +95,13 @@ func startReaders(t *testing.T, maxHeader int) []reader {
 		}
 		tenants := apitest.PolicyBy("tenants", apitest.Rule(1e9), "header:X-Tenant")
 		tenants.Routes = []string{"pages"}
-		tokens := apitest.PolicyBy("tokens", apitest.Rule(1e9), authapi.ByKey)
+		tokens := apitest.PolicyBy("tokens", apitest.Rule(1e9), policy.ByKey)
 		tokens.Routes = []string{"chat"}
 		tokens.Cost = authapi.CostSource{Header: "X-Cost", Fields: []string{"usage.total_tokens"}, Default: 1}
-		c.Limit.Policies = []authapi.Policy{tenants, tokens, apitest.PolicyBy("envoy", apitest.Rule(1e9), authapi.ByDescriptor)}
-		c.Limit.Descriptors = []authapi.DescriptorRule{
-			{Domain: "edge", Policy: "envoy", Entries: []authapi.DescriptorEntry{{Key: "path", Value: "*aab*a"}}},
-			{Domain: "edge", Policy: "envoy", Entries: []authapi.DescriptorEntry{{Key: "path"}}},
+		c.Limit.Policies = []policy.Policy{tenants, tokens, apitest.PolicyBy("envoy", apitest.Rule(1e9), policy.ByDescriptor)}
+		c.Limit.Descriptors = []policy.DescriptorRule{
+			{Domain: "edge", Policy: "envoy", Entries: []policy.DescriptorEntry{{Key: "path", Value: "*aab*a"}}},
+			{Domain: "edge", Policy: "envoy", Entries: []policy.DescriptorEntry{{Key: "path"}}},
 		}
 	})
 	secret := e.PutKey(nil, "events:read", "limits:check", "tokens:introspect")

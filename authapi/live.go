@@ -11,12 +11,12 @@ import (
 
 // LiveConfig is the part of a Config that may change while the Server runs: see Server.SetLive.
 type LiveConfig struct {
-	Limit          LimitConfig // except DebugHeader, which cannot change
-	Routes         []Route
+	Limit          policy.LimitConfig // except DebugHeader, which cannot change
+	Routes         []route.Route
 	Barriers       []route.Barrier // as in Config
 	ScopeResources []string
 	RedirectURIs   []string // as in OAuthConfig
-	Issuers        []Issuer
+	Issuers        []issuer.Settings
 	IssuerHistory  issuer.History // as in Config
 	// RegistrationClosed is as in AuthConfig. If it is nil, registration stays as it is.
 	RegistrationClosed *bool
@@ -105,7 +105,7 @@ func (c *LiveConfig) fill() error {
 
 // SetOAuth replaces the providers and the redirect URIs while the server runs. Unfinished sign-ins continue with the new
 // settings. If cfg is invalid, the error says why and nothing changes.
-func (s *Server) SetOAuth(cfg OAuthConfig) error {
+func (s *Server) SetOAuth(cfg oauth.Settings) error {
 	s.liveMu.Lock()
 	defer s.liveMu.Unlock()
 	if err := s.providers.Configure(cfg); err != nil {

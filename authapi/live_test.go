@@ -15,12 +15,15 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/idp"
+	"sluice/authapi/operator"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/limiter"
 )
 
 // live returns the default live settings with a change.
 func live(change func(*authapi.LiveConfig)) authapi.LiveConfig {
-	c := authapi.LiveConfig{Limit: authapi.DefaultLimits()}
+	c := authapi.LiveConfig{Limit: policy.DefaultLimits()}
 	change(&c)
 	return c
 }
@@ -45,7 +48,7 @@ func TestSetLive_Limits(t *testing.T) {
 	e.WantLeft(e.Visit(), 200, "anonymous=9")
 	setLive(e, func(c *authapi.LiveConfig) {
 		c.Limit.APIKey, c.Limit.User, c.Limit.Anonymous = apitest.Rule(5), apitest.Rule(2), apitest.Rule(50)
-		c.Limit.Policies = []authapi.Policy{{Name: "day", By: []authapi.Dimension{authapi.ByKey}, Rule: apitest.Window(1, 86_400)}}
+		c.Limit.Policies = []policy.Policy{{Name: "day", By: []policy.Dimension{policy.ByKey}, Rule: apitest.Window(1, 86_400)}}
 	})
 	e.WantLeft(e.Verify("X-API-Key", key), 200, "api_key=1 day=0")
 	e.WantLeft(e.Verify("X-API-Key", key), 429, "api_key=1 day=0")
@@ -56,13 +59,13 @@ func TestSetLive_Limits(t *testing.T) {
 		c.Limit.Plans = map[string]limiter.Rule{"gold": apitest.Rule(1000)}
 	})
 	e.WantLeft(e.Verify("X-API-Key", key), 200, "api_key=95")
-	if _, err := e.Server.SetPlan(t.Context(), authapi.Operator{}, "org_1", "gold"); err != nil {
+	if _, err := e.Server.SetPlan(t.Context(), operator.Operator{}, "org_1", "gold"); err != nil {
 		t.Errorf("a plan that came up: %v", err)
 	}
 	e.WantLeft(e.Verify("X-API-Key", key), 200, "api_key=994")
 	setLive(e, func(*authapi.LiveConfig) {})
 	e.WantLeft(e.Verify("X-API-Key", key), 200, "api_key=93") // a plan that is gone is none
-	if _, err := e.Server.SetPlan(t.Context(), authapi.Operator{}, "org_1", "gold"); err == nil {
+	if _, err := e.Server.SetPlan(t.Context(), operator.Operator{}, "org_1", "gold"); err == nil {
 		t.Error("a plan that is gone could be given")
 	}
 }
@@ -70,15 +73,15 @@ func TestSetLive_Limits(t *testing.T) {
 func TestSetLive_RefusedChangesNothing(t *testing.T) {
 	t.Parallel()
 	e := apitest.Start(t, nil)
-	by := []authapi.Dimension{authapi.ByKey}
+	by := []policy.Dimension{policy.ByKey}
 	for want, change := range map[string]func(*authapi.LiveConfig){
 		"limit user": func(c *authapi.LiveConfig) { c.Limit.User = apitest.Rule(-1) },
 		"plan gold":  func(c *authapi.LiveConfig) { c.Limit.Plans = map[string]limiter.Rule{"gold": apitest.Rule(-1)} },
 		"policy anonymous": func(c *authapi.LiveConfig) {
-			c.Limit.Policies = []authapi.Policy{{Name: "anonymous", By: by, Rule: apitest.Rule(1)}}
+			c.Limit.Policies = []policy.Policy{{Name: "anonymous", By: by, Rule: apitest.Rule(1)}}
 		},
 		"route a": func(c *authapi.LiveConfig) {
-			c.Routes = []authapi.Route{{Name: "a", PathPrefix: "/a", Upstream: "ftp://x"}}
+			c.Routes = []route.Route{{Name: "a", PathPrefix: "/a", Upstream: "ftp://x"}}
 		},
 		"redirect URI": func(c *authapi.LiveConfig) { c.RedirectURIs = []string{"javascript:alert(1)"} },
 	} {
@@ -97,17 +100,17 @@ func TestSetLive_RefusedChangesNothing(t *testing.T) {
 // from now on counts as such.
 func TestSetLive_Counters(t *testing.T) {
 	t.Parallel()
-	policy := func(name string, shadow bool) authapi.Policy {
-		return authapi.Policy{Name: name, By: []authapi.Dimension{authapi.ByKey}, Rule: apitest.Window(2, 60), Shadow: shadow}
+	named := func(name string, shadow bool) policy.Policy {
+		return policy.Policy{Name: name, By: []policy.Dimension{policy.ByKey}, Rule: apitest.Window(2, 60), Shadow: shadow}
 	}
-	e := apitest.Start(t, func(c *authapi.Config) { c.Limit.Policies = []authapi.Policy{policy("first", false)} })
+	e := apitest.Start(t, func(c *authapi.Config) { c.Limit.Policies = []policy.Policy{named("first", false)} })
 	key := e.PutKey(nil)
 	e.Want(e.Verify("X-API-Key", key), 200, "")
 	if got := apitest.Decisions(t, e.Server, "first").Admitted; got != 1 {
 		t.Fatalf("first admitted %d", got)
 	}
 	setLive(e, func(c *authapi.LiveConfig) {
-		c.Limit.Policies = []authapi.Policy{policy("trial", true), policy("second", false), policy("first", false)}
+		c.Limit.Policies = []policy.Policy{named("trial", true), named("second", false), named("first", false)}
 	})
 	e.Want(e.Verify("X-API-Key", key), 200, "")
 	if first, second := apitest.Decisions(t, e.Server, "first").Admitted, apitest.Decisions(t, e.Server, "second").Admitted; first != 2 || second != 1 {
@@ -117,7 +120,7 @@ func TestSetLive_Counters(t *testing.T) {
 		t.Errorf("shadow counts %s", got)
 	}
 	setLive(e, func(c *authapi.LiveConfig) {
-		c.Limit.Policies = []authapi.Policy{policy("second", true), policy("trial", true)}
+		c.Limit.Policies = []policy.Policy{named("second", true), named("trial", true)}
 	})
 	e.Want(e.Verify("X-API-Key", key), 200, "")
 	if got := fmt.Sprint(e.Server.ShadowCounts()); got != "[{second 1 0 0} {trial 2 0 0}]" {
@@ -137,12 +140,12 @@ func TestSetLive_Routes(t *testing.T) {
 	t.Parallel()
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "here: "+r.URL.Path) }))
 	defer upstream.Close()
-	rules := []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true, Cost: 1}}
+	rules := []route.RouteRule{{Methods: []string{"*"}, Anonymous: true, Cost: 1}}
 	e := apitest.Start(t, nil)
 	e.Want(e.Do("GET", "/files/1", ""), 404, "not_found")
 	setLive(e, func(c *authapi.LiveConfig) {
-		c.Routes = []authapi.Route{{Name: "files", PathPrefix: "/files", Upstream: upstream.URL, Rules: rules}}
-		c.Limit.Policies = []authapi.Policy{{Name: "each", By: []authapi.Dimension{authapi.ByRoute}, Rule: apitest.Window(20, 60)}}
+		c.Routes = []route.Route{{Name: "files", PathPrefix: "/files", Upstream: upstream.URL, Rules: rules}}
+		c.Limit.Policies = []policy.Policy{{Name: "each", By: []policy.Dimension{policy.ByRoute}, Rule: apitest.Window(20, 60)}}
 	})
 	a := e.Do("GET", "/files/1", "")
 	e.WantLeft(a, 200, "anonymous=8 each=19")
@@ -150,11 +153,11 @@ func TestSetLive_Routes(t *testing.T) {
 		t.Errorf("body %q", a.Body)
 	}
 	setLive(e, func(c *authapi.LiveConfig) {
-		c.Routes = []authapi.Route{
+		c.Routes = []route.Route{
 			{Name: "more", PathPrefix: "/files/more", Rules: rules},
-			{Name: "files", PathPrefix: "/files", Upstream: upstream.URL, Rules: []authapi.RouteRule{{Methods: []string{"GET"}, Scopes: []string{"files:read"}, Cost: 2}}},
+			{Name: "files", PathPrefix: "/files", Upstream: upstream.URL, Rules: []route.RouteRule{{Methods: []string{"GET"}, Scopes: []string{"files:read"}, Cost: 2}}},
 		}
-		c.Limit.Policies = []authapi.Policy{{Name: "each", By: []authapi.Dimension{authapi.ByRoute}, Rule: apitest.Window(20, 60)}}
+		c.Limit.Policies = []policy.Policy{{Name: "each", By: []policy.Dimension{policy.ByRoute}, Rule: apitest.Window(20, 60)}}
 	})
 	e.Want(e.Do("GET", "/files/1", ""), 401, "authentication_required")
 	e.WantLeft(e.Do("GET", "/files/1", "", "X-API-Key", e.PutKey(nil, "files:*")), 200, "api_key=98 each=17")
@@ -208,8 +211,8 @@ func TestSetLive_Upstreams(t *testing.T) {
 	set := func(url string, cost int64) {
 		t.Helper()
 		setLive(e, func(c *authapi.LiveConfig) {
-			rules := []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true, Cost: cost}}
-			c.Routes = []authapi.Route{{Name: "files", PathPrefix: "/files", Upstream: url, Rules: rules}}
+			rules := []route.RouteRule{{Methods: []string{"*"}, Anonymous: true, Cost: cost}}
+			c.Routes = []route.Route{{Name: "files", PathPrefix: "/files", Upstream: url, Rules: rules}}
 		})
 	}
 	for cost := range int64(3) {
@@ -230,7 +233,7 @@ func TestSetLive_Upstreams(t *testing.T) {
 
 // swapLimits calls swap after a Take, once each time it is set.
 type swapLimits struct {
-	authapi.Limits
+	policy.Limits
 	swap atomic.Pointer[func()]
 }
 
@@ -266,9 +269,9 @@ func TestSetLive_WhileARequestIsAdmitted(t *testing.T) {
 		return func() {
 			setLive(e, func(c *authapi.LiveConfig) {
 				c.Limit.Anonymous = apitest.Rule(anonymous)
-				c.Limit.Policies = []authapi.Policy{{Name: "sms", By: []authapi.Dimension{authapi.ByCheck}, Rule: apitest.Rule(check)}}
-				rules := []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: scopes == nil, Scopes: scopes, Cost: 1}}
-				c.Routes = []authapi.Route{{Name: "files", PathPrefix: "/files", Upstream: upstream.URL, Rules: rules}}
+				c.Limit.Policies = []policy.Policy{{Name: "sms", By: []policy.Dimension{policy.ByCheck}, Rule: apitest.Rule(check)}}
+				rules := []route.RouteRule{{Methods: []string{"*"}, Anonymous: scopes == nil, Scopes: scopes, Cost: 1}}
+				c.Routes = []route.Route{{Name: "files", PathPrefix: "/files", Upstream: upstream.URL, Rules: rules}}
 			})
 		}
 	}
@@ -313,15 +316,15 @@ func TestSetLive_WhileARequestIsAdmitted(t *testing.T) {
 // Requests beside changes go by one or the other: with other policies and routes in other places each time, nothing is mixed up.
 func TestSetLive_BesideRequests(t *testing.T) {
 	t.Parallel()
-	by := []authapi.Dimension{authapi.ByKey, authapi.ByRoute}
-	rules := []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true, Cost: 1}}
+	by := []policy.Dimension{policy.ByKey, policy.ByRoute}
+	rules := []route.RouteRule{{Methods: []string{"*"}, Anonymous: true, Cost: 1}}
 	set := func(n int) func(*authapi.LiveConfig) {
 		return func(c *authapi.LiveConfig) {
 			for i := range n {
 				name := fmt.Sprintf("r%d", i)
-				c.Routes = append(c.Routes, authapi.Route{Name: name, PathPrefix: "/" + name, Rules: rules})
+				c.Routes = append(c.Routes, route.Route{Name: name, PathPrefix: "/" + name, Rules: rules})
 				c.Limit.Policies = append(c.Limit.Policies,
-					authapi.Policy{Name: fmt.Sprintf("p%d", i), By: by, Rule: apitest.Rule(1_000_000), Routes: []string{name}, Shadow: i%2 == 1})
+					policy.Policy{Name: fmt.Sprintf("p%d", i), By: by, Rule: apitest.Rule(1_000_000), Routes: []string{name}, Shadow: i%2 == 1})
 			}
 			c.Limit.APIKey = apitest.Rule(1_000_000)
 		}

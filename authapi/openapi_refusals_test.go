@@ -46,7 +46,7 @@ func newRefusalTest(t *testing.T) *refusalTest {
 	inbox := authtest.StartMailServer(t)
 	e := apitest.StartOAuth(t, func(c *authapi.Config) {
 		apitest.UseLog(t, c)
-		c.Limit.Policies = []authapi.Policy{apitest.Balance("credits", policy.ByOwner)}
+		c.Limit.Policies = []policy.Policy{apitest.Balance("credits", policy.ByOwner)}
 		c.Mail = apiconfig.Mail{URL: inbox.URL, From: "accounts@example.com", Link: apitest.MailLink}
 	}).API
 	owner := e.Register()

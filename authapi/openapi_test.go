@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"sluice/authapi"
+	"sluice/authapi/account/oauth"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/idp"
 )
@@ -117,7 +118,7 @@ func TestProviderNames_AreNoEndpoints(t *testing.T) {
 	t.Parallel()
 	for _, r := range apitest.RouteRows(apitest.Start(t, nil).Server) {
 		if rest, ok := strings.CutPrefix(r.Pattern, "/api/v1/auth/"); ok && !slices.Contains(yieldToProviders, rest) {
-			if name, _, _ := strings.Cut(rest, "/"); authapi.CheckProviderName(name) == nil {
+			if name, _, _ := strings.Cut(rest, "/"); oauth.CheckProviderName(name) == nil {
 				t.Errorf("a provider may be named %q, although there is the route %s", name, r.Pattern)
 			}
 		}
@@ -134,8 +135,8 @@ func TestProviderNames_GoBeforeNewEndpoints(t *testing.T) {
 		if a := x.Do("GET", "/api/v1/auth/"+name, ""); a.Status != 401 {
 			t.Errorf("%s without such a provider: status %d, want the endpoint's 401", name, a.Status)
 		}
-		p := authapi.OAuthProvider{Name: name, Kind: "oidc", Issuer: x.IDP.URL, ClientID: idp.ClientID, ClientSecret: idp.ClientSecret}
-		if err := x.Server.SetOAuth(authapi.OAuthConfig{RedirectURIs: []string{apitest.ReturnTo}, Providers: []authapi.OAuthProvider{p}}); err != nil {
+		p := oauth.Provider{Name: name, Kind: "oidc", Issuer: x.IDP.URL, ClientID: idp.ClientID, ClientSecret: idp.ClientSecret}
+		if err := x.Server.SetOAuth(oauth.Settings{RedirectURIs: []string{apitest.ReturnTo}, Providers: []oauth.Provider{p}}); err != nil {
 			t.Fatal(err)
 		}
 		x.Ready(name)

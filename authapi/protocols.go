@@ -3,14 +3,17 @@ package authapi
 import (
 	"context"
 
+	"sluice/authapi/edge"
 	"sluice/authapi/gubernatorpb"
+	"sluice/authapi/ratelimit"
+	"sluice/authapi/web"
 )
 
 // IdentityHeaderNames calls [edge.Edge.IdentityHeaderNames].
 func (s *Server) IdentityHeaderNames() []string { return s.edge.IdentityHeaderNames() }
 
 // CheckDescribed calls [edge.Edge.CheckDescribed].
-func (s *Server) CheckDescribed(d *Description) Answer { return s.edge.CheckDescribed(d) }
+func (s *Server) CheckDescribed(d *edge.Description) edge.Answer { return s.edge.CheckDescribed(d) }
 
 // Disguised calls [edge.Edge.Disguised].
 func (s *Server) Disguised(name string) bool { return s.edge.Disguised(name) }
@@ -19,7 +22,7 @@ func (s *Server) Disguised(name string) bool { return s.edge.Disguised(name) }
 func (s *Server) ReadsHeader(name string) bool { return s.edge.ReadsHeader(name) }
 
 // Withheld calls [edge.Edge.Withheld].
-func (s *Server) Withheld(a *Answer, name string) bool { return s.edge.Withheld(a, name) }
+func (s *Server) Withheld(a *edge.Answer, name string) bool { return s.edge.Withheld(a, name) }
 
 // WithoutCookies calls [browser.Rules.WithoutCookies].
 func (s *Server) WithoutCookies(header string) string {
@@ -27,17 +30,17 @@ func (s *Server) WithoutCookies(header string) string {
 }
 
 // LimitDescriptors calls [ratelimit.Service.LimitDescriptors].
-func (s *Server) LimitDescriptors(domain string, list []Descriptor) (statuses []DescriptorStatus, over bool, err error) {
+func (s *Server) LimitDescriptors(domain string, list []ratelimit.Descriptor) (statuses []ratelimit.DescriptorStatus, over bool, err error) {
 	return s.limits.LimitDescriptors(domain, list)
 }
 
 // LimitDescriptorsContext calls [ratelimit.Service.LimitDescriptorsContext].
-func (s *Server) LimitDescriptorsContext(ctx context.Context, domain string, list []Descriptor) (statuses []DescriptorStatus, over bool, err error) {
+func (s *Server) LimitDescriptorsContext(ctx context.Context, domain string, list []ratelimit.Descriptor) (statuses []ratelimit.DescriptorStatus, over bool, err error) {
 	return s.limits.LimitDescriptorsContext(ctx, domain, list)
 }
 
 // DescriptorHeaders calls [ratelimit.Service.DescriptorHeaders].
-func (s *Server) DescriptorHeaders(statuses []DescriptorStatus) []HeaderPair {
+func (s *Server) DescriptorHeaders(statuses []ratelimit.DescriptorStatus) []web.HeaderPair {
 	return s.limits.DescriptorHeaders(statuses)
 }
 

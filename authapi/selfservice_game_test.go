@@ -17,6 +17,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/edge"
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -147,7 +149,7 @@ func (g *strangersGame) try(credential string) {
 	if g.Do("GET", "/notes", "", bearer...).Status == 200 {
 		g.admitted++
 	}
-	described := authapi.Description{Method: "GET", Host: "a.example", Path: "/app", Headers: []authapi.HeaderPair{{Name: "authorization", Value: bearer[1]}}}
+	described := edge.Description{Method: "GET", Host: "a.example", Path: "/app", Headers: []web.HeaderPair{{Name: "authorization", Value: bearer[1]}}}
 	h := http.Header{}
 	for _, pair := range g.Server.CheckDescribed(&described).Headers {
 		h.Add(pair.Name, pair.Value)

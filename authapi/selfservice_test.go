@@ -19,6 +19,8 @@ import (
 	"sluice/authapi/explain"
 	"sluice/authapi/operator"
 	"sluice/authapi/organization"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/limiter/quota"
@@ -67,12 +69,12 @@ func openShop(t *testing.T, list *[]string, change func(*authapi.Config)) *shop 
 		c.SelfServiceScopes, c.Auth.ForwardedMetadata = list, []string{"tier"}
 		c.Limit.Plans = map[string]limiter.Rule{"pro": apitest.Rule(1e6)}
 		for name, scopes := range map[string][]string{"admin": {"admin:write"}, "notes": {"notes:read"}, "own": {"tokens:read"}, "app": nil} {
-			rule := authapi.RouteRule{Methods: []string{"*"}, Scopes: scopes}
+			rule := route.RouteRule{Methods: []string{"*"}, Scopes: scopes}
 			if name == "app" { // every account passes
-				rule.Plans = []string{authapi.PlanNone, "pro"}
+				rule.Plans = []string{policy.PlanNone, "pro"}
 			}
-			c.Routes = append(c.Routes, authapi.Route{
-				Name: name, PathPrefix: "/" + name, Upstream: up.URL, WebSocket: true, Timeout: apitest.ServerTimeout, Rules: []authapi.RouteRule{rule},
+			c.Routes = append(c.Routes, route.Route{
+				Name: name, PathPrefix: "/" + name, Upstream: up.URL, WebSocket: true, Timeout: apitest.ServerTimeout, Rules: []route.RouteRule{rule},
 			})
 		}
 		if change != nil {
@@ -90,7 +92,7 @@ func openShop(t *testing.T, list *[]string, change func(*authapi.Config)) *shop 
 func (s *shop) operatorKey(org, fields string) (operator.Key, error) {
 	var req operator.KeyRequest
 	decodeJSON(s.T, `{"name":"k","organization_id":"`+org+`",`+fields+`}`, &req)
-	return s.Server.CreateKey(s.T.Context(), authapi.Operator{}, req)
+	return s.Server.CreateKey(s.T.Context(), operator.Operator{}, req)
 }
 
 func (s *shop) mustOperatorKey(org, fields string) string {
@@ -112,7 +114,7 @@ func (s *shop) setList(list *[]string) {
 
 func (s *shop) setSeller(org string, seller bool) {
 	s.T.Helper()
-	if _, err := s.Server.Sellers().SetSeller(s.T.Context(), authapi.Operator{}, org, seller, ""); err != nil {
+	if _, err := s.Server.Sellers().SetSeller(s.T.Context(), operator.Operator{}, org, seller, ""); err != nil {
 		s.T.Fatal(err)
 	}
 }
@@ -259,7 +261,7 @@ func TestSelfService_UnlistedScopesAreNotGiven(t *testing.T) {
 	apitest.WantFields(t, kept, apitest.Object{"effective_scopes": []any{"notes:read"}, "effective_owner": p.Org})
 	wantText(t, s.Send("PATCH", apitest.PathOf(old), p.Token, apitest.Object{"scopes": []string{"admin:*"}}).Body, "invalid_input", `can grant only notes:read"`)
 	update := organization.UpdateKeyRequest{Scopes: []byte(`["admin:*"]`)}
-	if _, err := s.Server.Repairs().UpdateKey(t.Context(), authapi.Operator{}, old["id"].(string), update, ""); err == nil {
+	if _, err := s.Server.Repairs().UpdateKey(t.Context(), operator.Operator{}, old["id"].(string), update, ""); err == nil {
 		t.Error("an operator could add an unlisted scope")
 	}
 	s.Want(s.Form("/oauth2/token", apitest.SecretOf(old), apitest.ClientGrant+"&scope=admin:write"), 400, "")
@@ -335,17 +337,17 @@ func TestSelfService_OneCustomer(t *testing.T) {
 	t.Parallel()
 	s := openShop(t, &[]string{}, func(c *authapi.Config) {
 		apitest.UseLog(t, c)
-		monthly, credits := apitest.PolicyBy("monthly", apitest.Monthly(2), authapi.ByOwner), apitest.Balance("credits", authapi.ByOwner)
+		monthly, credits := apitest.PolicyBy("monthly", apitest.Monthly(2), policy.ByOwner), apitest.Balance("credits", policy.ByOwner)
 		monthly.Routes, monthly.PlanLimits, credits.Routes = []string{"app"}, map[string]int64{"pro": 8}, []string{"app"}
-		c.Limit.Policies = []authapi.Policy{monthly, credits}
+		c.Limit.Policies = []policy.Policy{monthly, credits}
 		for i := range 5 {
-			for _, by := range []authapi.Dimension{authapi.ByUser, authapi.ByOwner} {
+			for _, by := range []policy.Dimension{policy.ByUser, policy.ByOwner} {
 				c.Limit.Policies = append(c.Limit.Policies, apitest.PolicyBy(fmt.Sprint(by, i), apitest.Rule(1000), by))
 			}
 		}
 	})
 	p := s.Register()
-	if _, err := s.Server.SetPlan(t.Context(), authapi.Operator{}, p.Org, "pro"); err != nil {
+	if _, err := s.Server.SetPlan(t.Context(), operator.Operator{}, p.Org, "pro"); err != nil {
 		t.Fatal(err)
 	}
 	balance := quota.BalanceName{Organization: p.Org, Policy: "credits", By: quota.ByOwner, Subject: p.Org}
@@ -425,12 +427,12 @@ func TestSelfService_MeShowsEffectiveScopes(t *testing.T) {
 func TestSelfService_Warnings(t *testing.T) {
 	t.Parallel()
 	s := openShop(t, nil, func(c *authapi.Config) {
-		monthly := apitest.PolicyBy("monthly", apitest.Monthly(30), authapi.ByOwner)
+		monthly := apitest.PolicyBy("monthly", apitest.Monthly(30), policy.ByOwner)
 		monthly.Routes, monthly.Plans = []string{"app"}, []string{"pro"}
-		c.Limit.Policies = []authapi.Policy{monthly}
+		c.Limit.Policies = []policy.Policy{monthly}
 	})
 	var warnings []string
-	ctx, by := operator.WithWarnings(t.Context(), s.Server.Repairs(), func(w string) { warnings = append(warnings, w) }), authapi.Operator{}
+	ctx, by := operator.WithWarnings(t.Context(), s.Server.Repairs(), func(w string) { warnings = append(warnings, w) }), operator.Operator{}
 	warned := func(_ any, err error) string {
 		t.Helper()
 		if err != nil {

@@ -4,7 +4,13 @@ import (
 	"net/netip"
 	"slices"
 
+	"sluice/authapi/account/password"
+	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
 	"sluice/authapi/edge/callers"
+	"sluice/authapi/edge/conn"
+	"sluice/authapi/gateway"
+	"sluice/authapi/policy"
 	"sluice/authapi/warning"
 	"sluice/limiter"
 )
@@ -17,22 +23,24 @@ func (s *Server) Queues() []QueueCount {
 }
 
 // Passwords returns the figures of password hashing: sign-ins, registrations and changes of passwords alike.
-func (s *Server) Passwords() PasswordCount { return s.passwords.Count() }
+func (s *Server) Passwords() password.Count { return s.passwords.Count() }
 
 // Decisions returns what each enforced policy has decided on this node.
-func (s *Server) Decisions() []DecisionCount { return s.edge.Live().Decisions() }
+func (s *Server) Decisions() []policy.DecisionCount { return s.edge.Live().Decisions() }
 
 // ShadowCounts returns what each shadow policy would have decided on this node.
-func (s *Server) ShadowCounts() []ShadowCount { return s.edge.Live().ShadowCounts() }
+func (s *Server) ShadowCounts() []policy.ShadowCount { return s.edge.Live().ShadowCounts() }
 
 // MalformedAddresses calls [conn.Acceptor.MalformedAddresses].
-func (s *Server) MalformedAddresses() []MalformedCount { return s.acceptor.MalformedAddresses() }
+func (s *Server) MalformedAddresses() []conn.MalformedCount { return s.acceptor.MalformedAddresses() }
 
 // Connections calls [conn.Acceptor.Connections].
-func (s *Server) Connections() ConnectionCount { return s.acceptor.Connections() }
+func (s *Server) Connections() conn.ConnectionCount { return s.acceptor.Connections() }
 
 // UntrustedDescriptions calls [conn.Acceptor.UntrustedDescriptions].
-func (s *Server) UntrustedDescriptions() []UntrustedCount { return s.acceptor.UntrustedDescriptions() }
+func (s *Server) UntrustedDescriptions() []conn.UntrustedCount {
+	return s.acceptor.UntrustedDescriptions()
+}
 
 // Warnings returns the warnings about this node's traffic.
 func (s *Server) Warnings() *warning.Recorder { return s.warnings }
@@ -72,7 +80,7 @@ func (s *Server) Callers() callers.Counts { return s.edge.Callers() }
 func (s *Server) CallerTable() *callers.Table { return s.edge.CallerTable() }
 
 // RefusedRequests calls [refusal.Memory.Entries].
-func (s *Server) RefusedRequests(id string) []AuditEntry {
+func (s *Server) RefusedRequests(id string) []cluster.AuditEntry {
 	return s.edge.Refusals().Entries(id, s.cfg.NodeID)
 }
 
@@ -80,13 +88,15 @@ func (s *Server) RefusedRequests(id string) []AuditEntry {
 func (s *Server) LastRefused(bucket limiter.BucketID) string { return s.edge.Refusals().Last(bucket) }
 
 // Requests calls [sluice/authapi/edge.Traffic.Requests].
-func (s *Server) Requests() []RequestCount { return s.edge.Traffic().Requests() }
+func (s *Server) Requests() []edge.RequestCount { return s.edge.Traffic().Requests() }
 
 // RequestDurations calls [sluice/authapi/edge.Traffic.RequestDurations].
-func (s *Server) RequestDurations() []RequestDurations { return s.edge.Traffic().RequestDurations() }
+func (s *Server) RequestDurations() []edge.RequestDurations {
+	return s.edge.Traffic().RequestDurations()
+}
 
 // CredentialCache calls [edge.Edge.CredentialCache].
-func (s *Server) CredentialCache() CacheCount { return s.edge.CredentialCache() }
+func (s *Server) CredentialCache() edge.CacheCount { return s.edge.CredentialCache() }
 
 // ForeignCustomer calls [credential.Store.ForeignCustomer].
 func (s *Server) ForeignCustomer(tenant limiter.Tenant) (issuer, name string) {
@@ -94,13 +104,15 @@ func (s *Server) ForeignCustomer(tenant limiter.Tenant) (issuer, name string) {
 }
 
 // Upstreams calls [gateway.Gateway.Upstreams].
-func (s *Server) Upstreams() []UpstreamCount { return s.gateway.Upstreams() }
+func (s *Server) Upstreams() []gateway.UpstreamCount { return s.gateway.Upstreams() }
 
 // GatewayRoutes calls [gateway.Gateway.GatewayRoutes].
-func (s *Server) GatewayRoutes() []RouteCount { return s.gateway.GatewayRoutes() }
+func (s *Server) GatewayRoutes() []gateway.RouteCount { return s.gateway.GatewayRoutes() }
 
 // UpstreamDurations calls [gateway.Gateway.UpstreamDurations].
-func (s *Server) UpstreamDurations() []UpstreamDurations { return s.gateway.UpstreamDurations() }
+func (s *Server) UpstreamDurations() []gateway.UpstreamDurations {
+	return s.gateway.UpstreamDurations()
+}
 
 // UnmatchedDescriptors calls [ratelimit.Service.UnmatchedDescriptors].
 func (s *Server) UnmatchedDescriptors() (domain, entries uint64) {

@@ -14,6 +14,8 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/credential"
 	"sluice/authapi/operator"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
@@ -198,7 +200,7 @@ func TestSuspension_SaysWhatStops(t *testing.T) {
 	t.Parallel()
 	s := openShop(t, nil, func(c *authapi.Config) {
 		apitest.UseLog(t, c)
-		c.Limit.Policies = []authapi.Policy{apitest.Slots("slots", 5, authapi.ByOwner)}
+		c.Limit.Policies = []policy.Policy{apitest.Slots("slots", 5, policy.ByOwner)}
 	})
 	_, err := s.Server.Sellers().DisableOrganization(t.Context(), apitest.Operator, state.DefaultOrgID, false, "")
 	if p, _ := web.ProblemOf(err); p.Status != http.StatusConflict {
@@ -243,7 +245,7 @@ func TestSuspension_WarnsOfTheWayBack(t *testing.T) {
 	s.setList(s.live.SelfServiceScopes)
 	want(alone)
 	want(busy, disableThem)
-	s.live.Routes = slices.DeleteFunc(slices.Clone(s.live.Routes), func(r authapi.Route) bool { return r.Name == "app" })
+	s.live.Routes = slices.DeleteFunc(slices.Clone(s.live.Routes), func(r route.Route) bool { return r.Name == "app" })
 	s.setList(&[]string{})
 	want(busy)
 }
@@ -271,7 +273,7 @@ func TestSuspension_NamesOtherOrganizationsThatPass(t *testing.T) {
 	want(p.Org, second, colleague.Org)
 
 	// A new organization has no plan, so only an existing one can pass.
-	s.live.Routes = []authapi.Route{{Name: "app", PathPrefix: "/app", Rules: []authapi.RouteRule{{Methods: []string{"*"}, Plans: []string{"pro"}, Cost: 1}}}}
+	s.live.Routes = []route.Route{{Name: "app", PathPrefix: "/app", Rules: []route.RouteRule{{Methods: []string{"*"}, Plans: []string{"pro"}, Cost: 1}}}}
 	s.setList(s.live.SelfServiceScopes)
 	want()
 	s.Cluster.PutOrganization(state.Organization{ID: second, Name: "second", CreatedAt: 1, Plan: "pro"})

@@ -95,9 +95,9 @@ func TestOneAccountHurtsNobody_Long(t *testing.T) {
 	t.Parallel()
 	const room, rounds, day = 1 << 20, 8, 24 * time.Hour
 	e := apitest.StartMetered(t, func(cfg *authapi.Config) {
-		cfg.Limit = authapi.DefaultLimits()
+		cfg.Limit = policy.DefaultLimits()
 		monthly := limiter.Rule{Limit: 1000, Window: int64(calendar.Month), Algorithm: limiter.FixedWindow}
-		cfg.Limit.Policies = []authapi.Policy{apitest.PolicyBy("monthly", monthly, policy.ByOwner)}
+		cfg.Limit.Policies = []policy.Policy{apitest.PolicyBy("monthly", monthly, policy.ByOwner)}
 		cfg.Auth.MaxAccountBytes, cfg.Auth.AuditRetention = room, 90*day
 		cfg.Usage.MaxRows, cfg.Usage.MaxBytes = 400, 32<<10
 		apitest.UseLog(t, cfg, func(c *limiter.Config) { c.MaxAllowances, c.MaxQuotas = 512, 600 })

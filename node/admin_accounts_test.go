@@ -8,9 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi"
+	"sluice/authapi/operator"
+	"sluice/authapi/web"
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/adminapi"
 	"sluice/node/nodetest"
 )
 
@@ -32,12 +33,12 @@ func TestAdminAccounts(t *testing.T) {
 	everywhere(key.Key, 200)
 
 	// Each call at another node than the one before.
-	var u authapi.OperatorUser
+	var u operator.User
 	nodetest.Exchange(t, "GET", nodetest.AdminURL(third)+"/users/anna", "", nil, &u, 200)
 	if u.ID != p.ID || len(u.Organizations) != 1 || u.Organizations[0].ID != p.Org || u.DisabledAt != nil {
 		t.Errorf("user: %+v", u)
 	}
-	nodetest.Exchange(t, "POST", nodetest.AdminURL(first)+"/users/anna@example.com/disable", "", node.UserStateRequest{Note: "why"}, &u, 200)
+	nodetest.Exchange(t, "POST", nodetest.AdminURL(first)+"/users/anna@example.com/disable", "", adminapi.UserStateRequest{Note: "why"}, &u, 200)
 	if u.DisabledAt == nil {
 		t.Errorf("disabled: %+v", u)
 	}
@@ -66,7 +67,7 @@ func TestAdminAccounts(t *testing.T) {
 	}
 	eventually401(p.Token)
 
-	var once authapi.OneTimePassword
+	var once operator.OneTimePassword
 	nodetest.Exchange(t, "POST", nodetest.AdminURL(second)+"/users/anna/password", "", struct{}{}, &once, 200)
 	login := map[string]string{"username": "anna", "password": once.Password}
 	nodetest.Exchange(t, "POST", nodetest.PublicURL(third)+"/api/v1/auth/login", "", login, nil, 403)
@@ -77,8 +78,8 @@ func TestAdminAccounts(t *testing.T) {
 	everywhere(in.Token, 200)
 
 	plan := "gold"
-	var change authapi.PlanChange
-	nodetest.Exchange(t, "POST", nodetest.AdminURL(third)+"/organizations/"+p.Org+"/plan", "", node.PlanRequest{Plan: &plan}, &change, 200)
+	var change operator.PlanChange
+	nodetest.Exchange(t, "POST", nodetest.AdminURL(third)+"/organizations/"+p.Org+"/plan", "", adminapi.PlanRequest{Plan: &plan}, &change, 200)
 	if change.Plan == nil || *change.Plan != plan {
 		t.Errorf("plan: %+v", change)
 	}
@@ -92,7 +93,7 @@ func TestAdminAccounts(t *testing.T) {
 		})
 	}
 
-	var page authapi.AuditPage
+	var page operator.AuditPage
 	nodetest.Exchange(t, "GET", nodetest.AdminURL(first)+"/audit?limit=100", "", nil, &page, 200)
 	operators := map[string]bool{}
 	for _, e := range page.Data {
@@ -128,7 +129,7 @@ func TestAdminAccounts(t *testing.T) {
 		{"POST", "/organizations/org_none/plan", map[string]string{"plan": "gold"}, 404, "not_found"},
 		{"GET", "/audit?event=x", nil, 422, "invalid_input"},
 	} {
-		var problem node.AdminProblem
+		var problem web.AdminProblem
 		nodetest.Exchange(t, test.method, nodetest.AdminURL(second)+test.path, "", test.body, &problem, test.status)
 		if problem.Code != test.code || problem.Status != test.status {
 			t.Errorf("%s %s: %+v, want %s", test.method, test.path, problem, test.code)
@@ -153,7 +154,7 @@ func TestRotateSigningKey_OnAllNodes_Long(t *testing.T) {
 			logKeysAndTimes(t, c, clock(0))
 		}
 	}()
-	var made authapi.RotatedKey
+	var made operator.RotatedKey
 	for _, i := range c.Followers() { // the second one replaces a key that does not sign yet
 		nodetest.Exchange(t, "POST", nodetest.AdminURL(c.Members[i])+"/cluster/rotate-signing-key", "", struct{}{}, &made, 200)
 	}

@@ -14,8 +14,10 @@ import (
 	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/adminapi"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 	"sluice/node/nodetest/dnstest"
+	"sluice/node/tomlfile"
 )
 
 // advised waits until a member's status has this may_fail and a line of advice with all the parts. It returns that line.
@@ -39,7 +41,7 @@ func cured(t *testing.T, c *nodetest.Cluster) {
 	for _, m := range c.Members {
 		nodetest.WaitFor(t, "a clean status at "+m.Config.Name, func() error {
 			s, err := nodetest.ClusterStatus(m)
-			wrong := slices.ContainsFunc(s.Nodes, func(n node.NodeStatus) bool { return len(n.Problems) > 0 })
+			wrong := slices.ContainsFunc(s.Nodes, func(n adminapi.NodeStatus) bool { return len(n.Problems) > 0 })
 			if err != nil || wrong || len(s.Problems)+len(s.Causes)+len(s.Advice) > 0 || s.VotersWorking != 3 || s.MayFail != 1 {
 				return fmt.Errorf("%+v, %v", s, err)
 			}
@@ -90,7 +92,7 @@ func TestAdvice_FullDisk_Long(t *testing.T) {
 	leader, followers := c.Members[c.Leader()], c.Followers()
 	free[followers[0]].Store(1 << 20)
 	advised(t, leader, 0, c.Members[followers[0]].Config.Name, "free space")
-	err := nodetest.AdminPost(leader, "/v1/cluster/remove", node.RemoveNode{Node: c.Members[followers[1]].Node.ID()}, new(node.RemovedNode))
+	err := nodetest.AdminPost(leader, "/v1/cluster/remove", adminapi.RemoveNode{Node: c.Members[followers[1]].Node.ID()}, new(adminapi.RemovedNode))
 	if !nodetest.Refused(err, "conflict", "would lose its majority") {
 		t.Fatalf("removing the other follower: got %v, want a refusal", err)
 	}
@@ -109,11 +111,11 @@ func TestAdvice_FullDisk_Long(t *testing.T) {
 func TestAdvice_LostDisk_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Admin(i, cfg)
 		cfg.TrustedProxies = []string{"127.0.0.0/8"}
-		cfg.Limits.DeadAfter = node.Duration(4 * time.Second)
-		cfg.Limits.Anonymous = node.RuleConfig{Limit: 3000, Window: node.WindowMonth, Algorithm: "fixed_window"}
+		cfg.Limits.DeadAfter = tomlfile.Duration(4 * time.Second)
+		cfg.Limits.Anonymous = config.RuleConfig{Limit: 3000, Window: tomlfile.Month, Algorithm: "fixed_window"}
 	}))
 	followers := c.Followers()
 	asked, lost := c.Members[followers[0]], c.Members[followers[1]]
@@ -138,7 +140,7 @@ func TestAdvice_LostDisk_Long(t *testing.T) {
 	}
 	cured(t, c)
 	s, err := nodetest.ClusterStatus(asked)
-	idle := slices.ContainsFunc(s.IdleShares, func(i node.IdleShare) bool { return slices.Contains(i.Limits, "limits.anonymous") })
+	idle := slices.ContainsFunc(s.IdleShares, func(i adminapi.IdleShare) bool { return slices.Contains(i.Limits, "limits.anonymous") })
 	if err != nil || idle || len(s.LostAllowances) != 1 || s.LostAllowances[0].Node != id || s.LostAllowances[0].Cause != "removed" {
 		t.Errorf("got %+v, %v; want the lost allowance, and no idle share of the month", s, err)
 	}

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
 	"sluice/node/adminapi"
 	"sluice/node/nodetest"
 )
@@ -70,7 +69,7 @@ func TestClusterStatus_TellsWhatIsWrong(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		i := slices.IndexFunc(s.Nodes, func(n node.NodeStatus) bool { return n.ID == id })
+		i := slices.IndexFunc(s.Nodes, func(n adminapi.NodeStatus) bool { return n.ID == id })
 		if i < 0 || s.Nodes[i].Alive || s.Nodes[i].Lag != nil || len(s.Nodes[i].Problems) == 0 || len(s.Problems) != len(s.Shortfalls) {
 			return fmt.Errorf("%+v", s)
 		}
@@ -79,7 +78,7 @@ func TestClusterStatus_TellsWhatIsWrong(t *testing.T) {
 }
 
 // wantCause waits until a member's status has at least so many symptoms, and one cause with this text.
-func wantCause(t *testing.T, m *nodetest.Member, symptoms int, text string) (s node.ClusterStatus) {
+func wantCause(t *testing.T, m *nodetest.Member, symptoms int, text string) (s adminapi.ClusterStatus) {
 	t.Helper()
 	nodetest.WaitFor(t, fmt.Sprintf("%d symptoms, and one cause with %q", symptoms, text), func() (err error) {
 		s, err = nodetest.ClusterStatus(m)

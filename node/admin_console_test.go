@@ -12,8 +12,11 @@ import (
 	"sluice/authapi/explain"
 	"sluice/limiter/longtest"
 	"sluice/node"
+	"sluice/node/adminapi"
+	"sluice/node/config"
 	"sluice/node/metrics/history"
 	"sluice/node/nodetest"
+	"sluice/node/secret"
 )
 
 // consolePage calls the operators' listener as a browser does.
@@ -55,9 +58,9 @@ func (p *consolePage) want(status int, m *nodetest.Member, call, body string, he
 func TestConsole_OperatorsSessions_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	read := node.NewSecret()
-	c := nodetest.Start(t, 2, nodetest.WithConfig(func(_ int, cfg *node.Config) {
-		cfg.Admin.Listen, cfg.Admin.ReadToken = "127.0.0.1:0", node.Secret(read)
+	read := secret.New()
+	c := nodetest.Start(t, 2, nodetest.WithConfig(func(_ int, cfg *config.Config) {
+		cfg.Admin.Listen, cfg.Admin.ReadToken = "127.0.0.1:0", secret.Secret(read)
 	}))
 	a, b := c.Members[0], c.Members[1]
 	const signIn, status, ask, question = "POST /console/session", "GET /v1/cluster", "POST /v1/why", `{"subject":"192.0.2.1"}`
@@ -72,8 +75,8 @@ func TestConsole_OperatorsSessions_Long(t *testing.T) {
 	p.want(401, a, status, "")
 	p.want(401, a, signIn, `{"token":"wrong"}`)
 	p.want(422, a, signIn, `{}`)
-	p.want(401, a, signIn, newLink(node.OperatorHeader, "1"), "X-Forwarded-For", "192.0.2.1")
-	link := newLink(node.OperatorHeader, "1")
+	p.want(401, a, signIn, newLink(adminapi.OperatorHeader, "1"), "X-Forwarded-For", "192.0.2.1")
+	link := newLink(adminapi.OperatorHeader, "1")
 	p.want(403, a, signIn, link, "Origin", "http://127.0.0.1:1")
 	if text := p.want(200, a, signIn, link); !strings.Contains(text, `"operate"`) || !p.cookie.HttpOnly || p.cookie.SameSite != http.SameSiteStrictMode {
 		t.Errorf("%s with %v", text, p.cookie)
@@ -110,8 +113,8 @@ func TestConsole_OperatorsSessions_Long(t *testing.T) {
 	})
 
 	next := a.Config
-	next.Admin.ReadToken = node.Secret(node.NewSecret())
-	if err := a.Node.Reload(func() (node.Config, error) { return next, nil }); err != nil {
+	next.Admin.ReadToken = secret.Secret(secret.New())
+	if err := a.Node.Reload(func() (config.Config, error) { return next, nil }); err != nil {
 		t.Fatal(err)
 	}
 	for _, reader := range readers {
@@ -123,7 +126,7 @@ func TestConsole_OperatorsSessions_Long(t *testing.T) {
 func TestConsole_AnyNodeAnswersForAll_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		if nodetest.Hourly(i, cfg); i == 2 {
 			cfg.Admin.Listen = ""
 		}

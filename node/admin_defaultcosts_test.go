@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/node"
+	"sluice/node/adminapi"
 	"sluice/node/nodetest"
 )
 
@@ -22,7 +22,7 @@ func TestStatus_NamesManyDefaultCosts(t *testing.T) {
 [limits]
 anonymous = { limit = 100000, window = "1m" }
 policies = [{ name = "work", by = ["address"], routes = ["app"], limit = 100000, window = "1m", cost_header = "X-Cost", cost_default = 9 }]`, upstream.URL)
-	nodetest.Exchange(t, "PUT", nodetest.AdminURL(c.Members[0])+"/settings", "", node.SettingsPut{Text: &text, ExpectedVersion: new(uint64)}, nil, 200)
+	nodetest.Exchange(t, "PUT", nodetest.AdminURL(c.Members[0])+"/settings", "", adminapi.SettingsPut{Text: &text, ExpectedVersion: new(uint64)}, nil, 200)
 	nodetest.WaitFor(t, "the route on the other node", func() error {
 		if status, _, _ := nodetest.Send(t, "GET", nodetest.PublicURL(c.Members[1])+"/app?1", "", nil); status != 200 {
 			return fmt.Errorf("got the status %d", status)
@@ -70,7 +70,7 @@ func TestStatus_NamesStreamsWithoutACost(t *testing.T) {
 [limits]
 anonymous = { limit = 100000, window = "1m" }
 policies = [{ name = "work", by = ["address"], routes = ["chat"], limit = 100000, window = "1m", cost_fields = ["n"], cost_default = 9, cost_per_event = 2 }]`, upstream.URL)
-	nodetest.Exchange(t, "PUT", nodetest.AdminURL(m)+"/settings", "", node.SettingsPut{Text: &text, ExpectedVersion: new(uint64)}, nil, 200)
+	nodetest.Exchange(t, "PUT", nodetest.AdminURL(m)+"/settings", "", adminapi.SettingsPut{Text: &text, ExpectedVersion: new(uint64)}, nil, 200)
 	for streams := 1; streams <= 5; streams++ {
 		nodetest.Exchange(t, "POST", nodetest.PublicURL(m)+"/chat", "", nil, nil, 200)
 		nodetest.WaitFor(t, "a warning from the fifth stream on", func() error {
@@ -101,7 +101,7 @@ func TestStatus_NamesTagsThatMissTheirRow(t *testing.T) {
 [limits]
 anonymous = { limit = 100000, window = "1m" }
 policies = [{ name = "work", by = ["address"], limit = 100000, window = "1m", prices = [{ tags = ["small"], cost = 2 }, { cost = 9 }] }]`, upstream.URL)
-	nodetest.Exchange(t, "PUT", nodetest.AdminURL(m)+"/settings", "", node.SettingsPut{Text: &text, ExpectedVersion: new(uint64)}, nil, 200)
+	nodetest.Exchange(t, "PUT", nodetest.AdminURL(m)+"/settings", "", adminapi.SettingsPut{Text: &text, ExpectedVersion: new(uint64)}, nil, 200)
 	nodetest.Exchange(t, "POST", nodetest.PublicURL(m)+"/chat", "", nil, nil, 200)
 	nodetest.WaitFor(t, "a warning with the quoted tag and the cure", func() error {
 		s, err := nodetest.ClusterStatus(m)

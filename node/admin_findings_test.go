@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"sluice/node"
+	"sluice/node/adminapi"
 	"sluice/node/nodetest"
 )
 
@@ -25,7 +25,7 @@ func TestStatus_NamesAFailingUpstream(t *testing.T) {
 	c := nodetest.Start(t, 2, nodetest.WithConfig(nodetest.Generous))
 	asked, used := c.Members[0], c.Members[1]
 	text := fmt.Sprintf(`routes = [{ name = "app", path = "/app", upstream = %q, rules = [{ methods = ["GET"], anonymous = true }] }]`, upstream.URL)
-	nodetest.Exchange(t, "PUT", nodetest.AdminURL(used)+"/settings", "", node.SettingsPut{Text: &text, ExpectedVersion: new(uint64)}, nil, 200)
+	nodetest.Exchange(t, "PUT", nodetest.AdminURL(used)+"/settings", "", adminapi.SettingsPut{Text: &text, ExpectedVersion: new(uint64)}, nil, 200)
 
 	line := fmt.Sprintf("the upstream %s (route app) keeps failing on %s: ", upstream.URL, used.Config.Name)
 	for _, step := range []struct {
@@ -58,7 +58,7 @@ func TestStatus_NamesAPIHostsAfterAMisdirectedCall(t *testing.T) {
 	defer upstream.Close()
 	m := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Generous)).Members[0]
 	text := fmt.Sprintf(`routes = [{ name = "app", path = "/", upstream = %q, rules = [{ methods = ["*"] }] }]`, upstream.URL)
-	nodetest.Exchange(t, "PUT", nodetest.AdminURL(m)+"/settings", "", node.SettingsPut{Text: &text, ExpectedVersion: new(uint64)}, nil, 200)
+	nodetest.Exchange(t, "PUT", nodetest.AdminURL(m)+"/settings", "", adminapi.SettingsPut{Text: &text, ExpectedVersion: new(uint64)}, nil, 200)
 	token := nodetest.SignUpSeller(t, m, "ada").Token
 
 	for _, step := range []struct {

@@ -18,13 +18,13 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/crypto/bcrypt"
 
-	"sluice/authapi"
+	"sluice/authapi/operator"
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 )
 
-func sendLines(t *testing.T, m *nodetest.Member, query, lines string, want int) (report authapi.ImportReport) {
+func sendLines(t *testing.T, m *nodetest.Member, query, lines string, want int) (report operator.ImportReport) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(nodetest.Context(t), "POST", nodetest.AdminURL(m)+"/import"+query, strings.NewReader(lines))
 	if err != nil {
@@ -56,7 +56,7 @@ func hexHash(key string) string {
 func TestAdminImport_PeopleMoveHere_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		cfg.Auth.ImportedKeyPrefixes = []string{"acme_"}
 	}))
@@ -83,7 +83,7 @@ func TestAdminImport_PeopleMoveHere_Long(t *testing.T) {
 		`not json`,
 	}, "\n")
 	wantLines := []int{5, 7, 8, 9, 10, 12, 13}
-	linesOf := func(r authapi.ImportReport) (list []int) {
+	linesOf := func(r operator.ImportReport) (list []int) {
 		for _, e := range r.Errors {
 			if e.Code == "" || e.Detail == "" {
 				t.Errorf("error %+v", e)
@@ -300,7 +300,7 @@ func TestAdminImport_CutOffAndMoved_Long(t *testing.T) {
 	}
 	told := 0
 	nodetest.WaitFor(t, "the event", func() error {
-		var page authapi.AuditPage
+		var page operator.AuditPage
 		nodetest.Exchange(t, "GET", nodetest.AdminURL(first)+"/audit?event=accounts.imported", "", nil, &page, 200)
 		for _, event := range page.Data {
 			if told, err = strconv.Atoi(event.Detail["users"]); err != nil {

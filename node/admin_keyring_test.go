@@ -10,8 +10,10 @@ import (
 	"time"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/adminapi"
+	"sluice/node/config"
 	"sluice/node/nodetest"
+	"sluice/node/secret"
 	"sluice/raftfsm/state"
 )
 
@@ -21,7 +23,7 @@ func TestKeyring_RotatesUnderLoad_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	const limit = 600
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Monthly(i, cfg)
 		cfg.Limits.Anonymous.Limit = limit
 	}))
@@ -85,15 +87,15 @@ func TestKeyring_RotatesUnderLoad_Long(t *testing.T) {
 	old := first.Primary
 	for round := range 3 {
 		at := c.Members[round]
-		installed := nodetest.Rekey(t, at, "install", node.KeyringInstall{})
+		installed := nodetest.Rekey(t, at, "install", adminapi.KeyringInstall{})
 		if err := nodetest.CheckKeyring(installed.KeyringStatus, 3, old, installed.Key); err != nil || !installed.Changed {
 			t.Fatalf("installed: %v", err)
 		}
-		used := nodetest.Rekey(t, c.Members[(round+1)%3], "use", node.KeyringChange{Key: installed.Key})
+		used := nodetest.Rekey(t, c.Members[(round+1)%3], "use", adminapi.KeyringChange{Key: installed.Key})
 		if err := nodetest.CheckKeyring(used.KeyringStatus, 3, installed.Key, old); err != nil {
 			t.Fatalf("used: %v", err)
 		}
-		removed := nodetest.Rekey(t, c.Members[(round+2)%3], "remove", node.KeyringChange{Key: old})
+		removed := nodetest.Rekey(t, c.Members[(round+2)%3], "remove", adminapi.KeyringChange{Key: old})
 		if err := nodetest.CheckKeyring(removed.KeyringStatus, 3, installed.Key); err != nil {
 			t.Fatalf("removed: %v", err)
 		}
@@ -139,15 +141,15 @@ func TestKeyring_NodesThatWereAway_Long(t *testing.T) {
 	here := c.Members[(away+1)%3]
 	id := c.Members[away].Node.ID()
 
-	own := node.NewSecret()
-	installed := nodetest.Rekey(t, here, "install", node.KeyringInstall{Key: own})
-	if again := nodetest.Rekey(t, here, "install", node.KeyringInstall{Key: own}); again.Changed || again.Key != installed.Key || again.Version != 1 {
+	own := secret.New()
+	installed := nodetest.Rekey(t, here, "install", adminapi.KeyringInstall{Key: own})
+	if again := nodetest.Rekey(t, here, "install", adminapi.KeyringInstall{Key: own}); again.Changed || again.Key != installed.Key || again.Version != 1 {
 		t.Errorf("installed twice: %+v", again)
 	}
 	old := installed.Primary
 	refuse := func(step, key, code, text string) {
 		t.Helper()
-		if err := nodetest.AdminPost(here, "/v1/cluster/keyring/"+step, node.KeyringChange{Key: key}, new(node.KeyringChanged)); !nodetest.Refused(err, code, text) {
+		if err := nodetest.AdminPost(here, "/v1/cluster/keyring/"+step, adminapi.KeyringChange{Key: key}, new(adminapi.KeyringChanged)); !nodetest.Refused(err, code, text) {
 			t.Errorf("%s %q: %v, want %s: …%s…", step, key, err, code, text)
 		}
 	}
@@ -155,7 +157,7 @@ func TestKeyring_NodesThatWereAway_Long(t *testing.T) {
 	refuse("use", "0123456789abcdef", "not_found", "named by their fingerprints")
 	refuse("remove", "0123456789abcdef", "not_found", "named by their fingerprints")
 	refuse("use", "", "invalid_input", "key is required")
-	if err := nodetest.AdminPost(here, "/v1/cluster/keyring/install", node.KeyringInstall{Key: "short"}, new(node.KeyringChanged)); !nodetest.Refused(err, "invalid_input", "at least 32") {
+	if err := nodetest.AdminPost(here, "/v1/cluster/keyring/install", adminapi.KeyringInstall{Key: "short"}, new(adminapi.KeyringChanged)); !nodetest.Refused(err, "invalid_input", "at least 32") {
 		t.Errorf("a short key: %v", err)
 	}
 
@@ -166,11 +168,11 @@ func TestKeyring_NodesThatWereAway_Long(t *testing.T) {
 		}
 		return nil
 	})
-	used := nodetest.Rekey(t, here, "use", node.KeyringChange{Key: installed.Key})
+	used := nodetest.Rekey(t, here, "use", adminapi.KeyringChange{Key: installed.Key})
 	if len(used.Notes) != 1 || !strings.HasPrefix(used.Notes[0], id+": does not answer") {
 		t.Errorf("notes: %q", used.Notes)
 	}
-	nodetest.Rekey(t, here, "remove", node.KeyringChange{Key: old})
+	nodetest.Rekey(t, here, "remove", adminapi.KeyringChange{Key: old})
 	newcomer := c.Add()
 	c.Start(newcomer)
 	c.Start(away)

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/authapi"
-	"sluice/node"
+	"sluice/authapi/operator"
+	"sluice/node/adminapi"
 	"sluice/node/nodetest"
 )
 
@@ -28,7 +28,7 @@ func TestLimits_ExplainAndReset(t *testing.T) {
 	if got := spend(); got != 6 {
 		t.Fatalf("%d of 6 passed", got)
 	}
-	var out node.LimitsExplained
+	var out adminapi.LimitsExplained
 	if p := nodetest.AdminCall(t, c.Members[1], "/v1/limits/explain?policy=anonymous&subject="+address, nil, &out); p.Code != "" {
 		t.Fatal(p.Error())
 	}
@@ -42,7 +42,7 @@ func TestLimits_ExplainAndReset(t *testing.T) {
 	case !e.Complete:
 		t.Error("Complete is false, want true")
 	case e.Used != 6000:
-		t.Errorf("Used is %v, want %v", e.Used, node.Units(6000))
+		t.Errorf("Used is %v, want %v", e.Used, adminapi.Units(6000))
 	case e.Remaining != 0:
 		t.Errorf("Remaining is %v, want 0", e.Remaining)
 	case e.Limit != 6:
@@ -59,12 +59,12 @@ func TestLimits_ExplainAndReset(t *testing.T) {
 		t.Error("LastRefusal is nil, want a value")
 	}
 	// The request that was refused last is found at any node.
-	var events authapi.AuditPage
+	var events operator.AuditPage
 	if p := nodetest.AdminCall(t, c.Members[2], "/v1/audit?request_id="+e.LastRefusal.RequestID, nil, &events); p.Code != "" || e.LastRefusal.RequestID == "" ||
 		len(events.Data) != 1 || events.Data[0].Detail["status"] != "429" || events.Data[0].Detail["policy"] != "anonymous" {
 		t.Errorf("request %q: %+v, %+v", e.LastRefusal.RequestID, events, p)
 	}
-	var sum node.Units
+	var sum adminapi.Units
 	for _, n := range e.Nodes {
 		sum += n.Share
 		if !n.Answered || n.Name == "" || n.Room != 0 {
@@ -75,12 +75,12 @@ func TestLimits_ExplainAndReset(t *testing.T) {
 		t.Errorf("shares add up to %v", sum)
 	}
 	// By the bucket's name alone.
-	var byName node.LimitsExplained
-	if p := nodetest.AdminCall(t, c.Members[2], "/v1/limits/explain", node.LimitsQuery{Subject: e.Bucket}, &byName); p.Code != "" || byName.Policies[0].Used != 6000 {
+	var byName adminapi.LimitsExplained
+	if p := nodetest.AdminCall(t, c.Members[2], "/v1/limits/explain", adminapi.LimitsQuery{Subject: e.Bucket}, &byName); p.Code != "" || byName.Policies[0].Used != 6000 {
 		t.Errorf("by the bucket: %+v, %+v", byName, p)
 	}
-	var reset node.LimitsReset
-	if p := nodetest.AdminCall(t, c.Members[0], "/v1/limits/reset", node.LimitsQuery{Subject: e.Bucket}, &reset); p.Code != "" || len(reset.Reset) != 1 || reset.Reset[0].WindowSeconds != 3600 {
+	var reset adminapi.LimitsReset
+	if p := nodetest.AdminCall(t, c.Members[0], "/v1/limits/reset", adminapi.LimitsQuery{Subject: e.Bucket}, &reset); p.Code != "" || len(reset.Reset) != 1 || reset.Reset[0].WindowSeconds != 3600 {
 		t.Errorf("reset: %+v, %+v", reset, p)
 	}
 	nodetest.WaitFor(t, "the reset on every node", func() error {
@@ -130,12 +130,12 @@ func TestLimits_WrongCalls(t *testing.T) {
 		{"/v1/limits/explain?subject=192.0.2.1&policy=none", nil, 404, "not_found"},
 		{"/v1/limits/explain?subject=192.0.2.1&route=none", nil, 404, "not_found"},
 		{"/v1/limits/explain?subject=" + strings.Repeat("0a", 16), nil, 404, "not_found"},
-		{"/v1/limits/explain", node.LimitsQuery{Subject: secret}, 422, "invalid_input"},
-		{"/v1/limits/explain", node.LimitsQuery{Subject: "192.0.2.1", KeySHA256: strings.Repeat("0a", 32)}, 422, "invalid_input"},
-		{"/v1/limits/explain", node.LimitsQuery{KeySHA256: "0a"}, 422, "invalid_input"},
-		{"/v1/limits/explain", node.LimitsQuery{KeySHA256: strings.Repeat("0a", 32)}, 404, "not_found"},
-		{"/v1/limits/reset", node.LimitsQuery{Subject: strings.Repeat("0a", 16)}, 404, "not_found"},
-		{"/v1/limits/reset", node.LimitsQuery{Subject: "usr_none"}, 404, "not_found"},
+		{"/v1/limits/explain", adminapi.LimitsQuery{Subject: secret}, 422, "invalid_input"},
+		{"/v1/limits/explain", adminapi.LimitsQuery{Subject: "192.0.2.1", KeySHA256: strings.Repeat("0a", 32)}, 422, "invalid_input"},
+		{"/v1/limits/explain", adminapi.LimitsQuery{KeySHA256: "0a"}, 422, "invalid_input"},
+		{"/v1/limits/explain", adminapi.LimitsQuery{KeySHA256: strings.Repeat("0a", 32)}, 404, "not_found"},
+		{"/v1/limits/reset", adminapi.LimitsQuery{Subject: strings.Repeat("0a", 16)}, 404, "not_found"},
+		{"/v1/limits/reset", adminapi.LimitsQuery{Subject: "usr_none"}, 404, "not_found"},
 	} {
 		var out any
 		p := nodetest.AdminCall(t, c.Members[0], test.path, test.body, &out)
@@ -150,14 +150,14 @@ func TestLimits_WrongCalls(t *testing.T) {
 
 func TestUnits_JSON(t *testing.T) {
 	t.Parallel()
-	for units, text := range map[node.Units]string{0: "0", 1: "0.001", 1500: "1.5", 10_000: "10", -2250: "-2.25", 1e15: "1000000000000", 1001: "1.001"} {
+	for units, text := range map[adminapi.Units]string{0: "0", 1: "0.001", 1500: "1.5", 10_000: "10", -2250: "-2.25", 1e15: "1000000000000", 1001: "1.001"} {
 		got, err := json.Marshal(units)
-		var back node.Units
+		var back adminapi.Units
 		if err != nil || string(got) != text || json.Unmarshal(got, &back) != nil || back != units {
 			t.Errorf("%d: %s, %v, back %d", int64(units), got, err, int64(back))
 		}
 	}
-	var u node.Units
+	var u adminapi.Units
 	if err := json.Unmarshal([]byte(`"x"`), &u); err == nil {
 		t.Error("a text is no number of units")
 	}

@@ -20,8 +20,9 @@ import (
 	"testing"
 	"time"
 
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
+	"sluice/node/secret"
 )
 
 // selfSigned makes a certificate for 127.0.0.1 that vouches for itself.
@@ -82,9 +83,9 @@ func TestAdmin_OnAUnixSocket(t *testing.T) {
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	path := filepath.Join(dir, "admin.sock")
-	token := node.NewSecret()
-	c := nodetest.Start(t, 1, nodetest.WithConfig(func(_ int, cfg *node.Config) {
-		cfg.Admin.Listen, cfg.Admin.LocalRole, cfg.Admin.Token = "unix:"+path, "read", node.Secret(token)
+	token := secret.New()
+	c := nodetest.Start(t, 1, nodetest.WithConfig(func(_ int, cfg *config.Config) {
+		cfg.Admin.Listen, cfg.Admin.LocalRole, cfg.Admin.Token = "unix:"+path, "read", secret.Secret(token)
 	}))
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", path)
@@ -101,7 +102,7 @@ func TestAdmin_OnAUnixSocket(t *testing.T) {
 		{"GET", "/debug/pprof/goroutine?debug=1", token, 200},
 		{"GET", "/debug/pprof/trace?seconds=0.01", token, 200},
 		{"POST", "/v1/cluster/rotate-signing-key", token, 200},
-		{"POST", "/v1/cluster/rotate-signing-key", node.NewSecret(), 401},
+		{"POST", "/v1/cluster/rotate-signing-key", secret.New(), 401},
 	} {
 		if status, text := call(t, client, test.method, "http://localhost"+test.path, test.token); status != test.want {
 			t.Errorf("%s %s: %d %s, want %d", test.method, test.path, status, text, test.want)
@@ -121,7 +122,7 @@ func TestAdmin_OwnTLS(t *testing.T) {
 	second, secondKey := selfSigned(t, 2)
 	operator, operatorKey := selfSigned(t, 3)
 	nodetest.WriteFiles(t, map[string][]byte{certFile: first, keyFile: firstKey, caFile: operator})
-	c := nodetest.Start(t, 1, nodetest.WithConfig(func(_ int, cfg *node.Config) {
+	c := nodetest.Start(t, 1, nodetest.WithConfig(func(_ int, cfg *config.Config) {
 		cfg.Admin.Listen, cfg.Admin.TLSCert, cfg.Admin.TLSKey, cfg.Admin.ClientCA = "127.0.0.1:0", certFile, keyFile, caFile
 	}))
 	n := c.Members[0].Node
@@ -188,7 +189,7 @@ func TestAdmin_OwnTLS(t *testing.T) {
 
 func TestAdmin_RestrictedAdmitsTheNodesOwnUser(t *testing.T) {
 	t.Parallel()
-	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Admin(i, cfg)
 		cfg.RestrictLocalOperators = true
 	})).Members[0]

@@ -5,7 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"sluice/node"
+	"sluice/authapi/web"
+	"sluice/node/adminapi"
 	"sluice/node/nodetest"
 )
 
@@ -24,24 +25,24 @@ func TestAdmin_WithoutMajority(t *testing.T) {
 		method, path string
 		body         any
 	}{
-		{"POST", "/cluster/remove", node.RemoveNode{Node: "node1"}},
-		{"POST", "/cluster/remove", node.RemoveNode{Node: "node2", Force: true}},
-		{"POST", "/cluster/transfer-leader", node.TransferLeader{}},
+		{"POST", "/cluster/remove", adminapi.RemoveNode{Node: "node1"}},
+		{"POST", "/cluster/remove", adminapi.RemoveNode{Node: "node2", Force: true}},
+		{"POST", "/cluster/transfer-leader", adminapi.TransferLeader{}},
 		{"POST", "/cluster/promote", struct{}{}},
 		{"POST", "/cluster/demote", struct{}{}},
 		{"POST", "/cluster/rotate-signing-key", struct{}{}},
 		{"POST", "/cluster/keyring/install", struct{}{}},
-		{"POST", "/secrets/rotate", node.RotateSecrets{}},
+		{"POST", "/secrets/rotate", adminapi.RotateSecrets{}},
 		{"PUT", "/settings", struct{}{}},
 		{"POST", "/users/anna/disable", struct{}{}},
 		{"POST", "/restore", struct{}{}},
 	} {
 		began := time.Now()
-		var p node.AdminProblem
+		var p web.AdminProblem
 		nodetest.Exchange(t, call.method, nodetest.AdminURL(m)+call.path, "", call.body, &p, 503)
 		if took := time.Since(began); !strings.HasPrefix(p.Detail, "1 of 3 voters answers: nothing can be changed.") || took > time.Second+nodetest.Stall {
 			t.Errorf("%s %s: %q after %s", call.method, call.path, p.Detail, took)
 		}
 	}
-	nodetest.Exchange(t, "GET", nodetest.AdminURL(m)+"/cluster", "", nil, new(node.ClusterStatus), 200)
+	nodetest.Exchange(t, "GET", nodetest.AdminURL(m)+"/cluster", "", nil, new(adminapi.ClusterStatus), 200)
 }

@@ -12,7 +12,8 @@ import (
 	"time"
 
 	"sluice/authapi/explain"
-	"sluice/node"
+	"sluice/node/adminapi"
+	"sluice/node/config"
 	"sluice/node/datadir"
 	"sluice/node/nodetest"
 )
@@ -50,7 +51,7 @@ func TestStatus_NamesAFailingBackup(t *testing.T) {
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Admin(i, cfg)
 		cfg.Backup.Dir = filepath.Join(file, "backups")
 	}))
@@ -64,7 +65,7 @@ func TestStatus_NamesAFailingAccessLog(t *testing.T) {
 	if err := os.Symlink(filepath.Join(dir, "missing", "access.log"), broken); err != nil {
 		t.Fatal(err)
 	}
-	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Admin(i, cfg)
 		cfg.AccessLog.Path = broken
 	})).Members[0]
@@ -74,7 +75,7 @@ func TestStatus_NamesAFailingAccessLog(t *testing.T) {
 	if err := os.Remove(broken); err != nil {
 		t.Fatal(err)
 	}
-	m.Node.Reload(func() (node.Config, error) { return node.Config{}, os.ErrInvalid })
+	m.Node.Reload(func() (config.Config, error) { return config.Config{}, os.ErrInvalid })
 	nodetest.WaitFor(t, "the new file", func() error {
 		_, err := os.Stat(broken)
 		return err
@@ -123,7 +124,7 @@ func TestStatus_NamesTheLossOfAllRoutes(t *testing.T) {
 	for version, step := range []struct{ text, want string }{
 		{none, ""}, {some, ""}, {none, "routes_gone"}, {none + "[limits.api_key]\nlimit = 7", "routes_gone"}, {some, ""},
 	} {
-		nodetest.Exchange(t, "PUT", nodetest.AdminURL(m)+"/settings", "", node.SettingsPut{Text: &step.text, ExpectedVersion: new(uint64(version)), Prune: true}, nil, 200)
+		nodetest.Exchange(t, "PUT", nodetest.AdminURL(m)+"/settings", "", adminapi.SettingsPut{Text: &step.text, ExpectedVersion: new(uint64(version)), Prune: true}, nil, 200)
 		wantOutage(t, m, step.want, "`sluice settings rollback 2`")
 	}
 }
@@ -157,7 +158,7 @@ func TestStatus_KnowsTheCallersAfterACleanRestart(t *testing.T) {
 
 func TestStatusAndWhy_NameAnOuterProxy(t *testing.T) {
 	t.Parallel()
-	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Admin(i, cfg)
 		cfg.TrustedProxies, cfg.Limits.Anonymous.Limit = []string{"127.0.0.0/8"}, 3
 	})).Members[0]

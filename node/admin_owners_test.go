@@ -6,18 +6,19 @@ import (
 	"testing"
 	"time"
 
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
+	"sluice/node/tomlfile"
 	"sluice/raftfsm/state"
 )
 
 // On real quotas, no change of the billing day and no deletion gives an owner another unit. Exports and backups bring the owner back.
 func TestOwners(t *testing.T) {
 	t.Parallel()
-	month := node.RuleConfig{Limit: 2, Window: node.WindowMonth, Algorithm: "fixed_window", AnchorDay: int64(time.Now().AddDate(0, 0, 14).Day())} // no period ends during the test
-	c := nodetest.Start(t, 2, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	month := config.RuleConfig{Limit: 2, Window: tomlfile.Month, Algorithm: "fixed_window", AnchorDay: int64(time.Now().AddDate(0, 0, 14).Day())} // no period ends during the test
+	c := nodetest.Start(t, 2, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
-		cfg.Limits.Policies = []node.PolicyConfig{{Name: "month", By: []string{"owner"}, RuleConfig: month}}
+		cfg.Limits.Policies = []config.PolicyConfig{{Name: "month", By: []string{"owner"}, RuleConfig: month}}
 	}))
 	first, second := c.Members[0], c.Members[1]
 	nodetest.WaitFor(t, "the level of owners", func() error {

@@ -14,10 +14,12 @@ import (
 	"sluice/authapi/explain"
 	"sluice/authapi/usage"
 	"sluice/limiter/longtest"
-	"sluice/node"
 	"sluice/node/adminapi"
+	"sluice/node/config"
+	"sluice/node/config/routes"
 	"sluice/node/datadir"
 	"sluice/node/nodetest"
+	"sluice/node/tomlfile"
 )
 
 // customer has a key whose owner may spend 1,000 units a year. The window is a year so that it hardly ever ends during a test.
@@ -28,12 +30,12 @@ type customer struct {
 	key  struct{ ID, Key string }
 }
 
-func newCustomer(t *testing.T, nodes int, changes ...func(*node.Config)) *customer {
-	c := &customer{t: t, Cluster: nodetest.Start(t, nodes, nodetest.WithConfig(func(i int, cfg *node.Config) {
+func newCustomer(t *testing.T, nodes int, changes ...func(*config.Config)) *customer {
+	c := &customer{t: t, Cluster: nodetest.Start(t, nodes, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Admin(i, cfg)
 		cfg.Limits.APIKey.Limit = 1_000_000
-		cfg.Limits.Policies = []node.PolicyConfig{
-			{Name: "year", By: []string{"owner"}, RuleConfig: node.RuleConfig{Limit: 1000, Window: node.WindowYear, Algorithm: "fixed_window"}},
+		cfg.Limits.Policies = []config.PolicyConfig{
+			{Name: "year", By: []string{"owner"}, RuleConfig: config.RuleConfig{Limit: 1000, Window: tomlfile.Year, Algorithm: "fixed_window"}},
 		}
 		for _, change := range changes {
 			change(cfg)
@@ -50,9 +52,9 @@ func (c *customer) spend(m *nodetest.Member, cost, status int) {
 	nodetest.Exchange(c.t, "GET", fmt.Sprintf("%s/api/v1/auth/verify?cost=%d", nodetest.PublicURL(m), cost), c.key.Key, nil, nil, status)
 }
 
-func (c *customer) explain(m *nodetest.Member, q node.LimitsQuery) adminapi.PolicyExplained {
+func (c *customer) explain(m *nodetest.Member, q adminapi.LimitsQuery) adminapi.PolicyExplained {
 	c.t.Helper()
-	var out node.LimitsExplained
+	var out adminapi.LimitsExplained
 	if p := nodetest.AdminCall(c.t, m, "/v1/limits/explain", q, &out); p.Code != "" || len(out.Policies) != 1 || out.Policies[0].Quota == nil {
 		c.t.Fatalf("%+v: got %+v, %+v; want one quota", q, out, p)
 	}
@@ -62,8 +64,8 @@ func (c *customer) explain(m *nodetest.Member, q node.LimitsQuery) adminapi.Poli
 // want checks the figures in `limits explain`, in "Why?" and in the usage report, and returns the first two.
 func (c *customer) want(m *nodetest.Member, used, remaining, inDoubt int64) (adminapi.PolicyExplained, explain.Limit) {
 	c.t.Helper()
-	p := c.explain(m, node.LimitsQuery{Subject: c.key.ID, Policy: "year"})
-	if p.Used != node.Units(1000*used) || p.Remaining != remaining || p.Quota.InDoubt != inDoubt {
+	p := c.explain(m, adminapi.LimitsQuery{Subject: c.key.ID, Policy: "year"})
+	if p.Used != adminapi.Units(1000*used) || p.Remaining != remaining || p.Quota.InDoubt != inDoubt {
 		c.t.Fatalf("explain: got %+v with %+v, want %d used, %d remaining and %d in doubt", p, p.Quota, used, remaining, inDoubt)
 	}
 	organization := nodetest.PublicURL(m) + "/api/v1/organizations/" + c.user.Org
@@ -96,11 +98,11 @@ func TestQuota_SilentAndLostNode_Long(t *testing.T) {
 	if !p.Complete || p.Quota.Held != 8 || p.Quota.Refusing != "" || p.NextPass == nil {
 		t.Errorf("with all nodes: %+v, %+v", p, p.Quota)
 	}
-	if byName := c.explain(asked, node.LimitsQuery{Subject: p.Bucket}); byName.Limit != 1000 || byName.Remaining != 997 {
+	if byName := c.explain(asked, adminapi.LimitsQuery{Subject: p.Bucket}); byName.Limit != 1000 || byName.Remaining != 997 {
 		t.Errorf("by the bucket's name: %+v", byName)
 	}
 	nodetest.WaitFor(t, "the node's report", func() error {
-		p := c.explain(asked, node.LimitsQuery{Subject: c.key.ID, Policy: "year"})
+		p := c.explain(asked, adminapi.LimitsQuery{Subject: c.key.ID, Policy: "year"})
 		if slices.ContainsFunc(p.Nodes, func(n adminapi.NodeExplained) bool { return n.Used != 0 }) {
 			return fmt.Errorf("%+v", p.Nodes)
 		}
@@ -176,7 +178,7 @@ func TestQuota_OfACheck(t *testing.T) {
 	for _, key := range []string{"cart:7", "cart:7", "cart:8"} {
 		nodetest.Exchange(t, "POST", nodetest.PublicURL(m)+"/api/v1/limits/check", service.Key, map[string]any{"key": key, "limit": 5, "window": "year", "cost": 3}, nil, 200)
 	}
-	if p := c.explain(m, node.LimitsQuery{Subject: "check:" + c.user.Org + ":cart:7"}); p.Limit != 5 || p.Remaining != 2 || p.LastRefusal == nil || p.LastRefusal.Cost != 3 {
+	if p := c.explain(m, adminapi.LimitsQuery{Subject: "check:" + c.user.Org + ":cart:7"}); p.Limit != 5 || p.Remaining != 2 || p.LastRefusal == nil || p.LastRefusal.Cost != 3 {
 		t.Errorf("explain: %+v", p)
 	}
 	var why explain.Answer
@@ -190,11 +192,11 @@ func TestQuota_ExplainedWithItsHold(t *testing.T) {
 	t.Parallel()
 	up := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X-Cost", "950") }))
 	defer up.Close()
-	c := newCustomer(t, 1, func(cfg *node.Config) {
-		const long = node.Duration(nodetest.Timeout)
-		cfg.Routes = []node.RouteConfig{{
+	c := newCustomer(t, 1, func(cfg *config.Config) {
+		const long = tomlfile.Duration(nodetest.Timeout)
+		cfg.Routes = []routes.Entry{{
 			Name: "llm", Path: "/llm", Upstream: up.URL, ConnectTimeout: long, Timeout: long, IdleTimeout: long, EjectTime: long, WebSocketIdle: long,
-			MaxBodyBytes: 1 << 10, MaxRequests: 10, MaxFails: 1, MaxWebSockets: 1, Rules: []node.RouteRuleConfig{{Methods: []string{"GET"}, Cost: 1}},
+			MaxBodyBytes: 1 << 10, MaxRequests: 10, MaxFails: 1, MaxWebSockets: 1, Rules: []routes.Rule{{Methods: []string{"GET"}, Cost: 1}},
 		}}
 		p := &cfg.Limits.Policies[0]
 		p.Routes, p.CostHeader, p.CostDefault, p.Hold = []string{"llm"}, "x-cost", 600, 600
@@ -210,13 +212,13 @@ func TestQuota_ExplainedWithItsHold(t *testing.T) {
 
 func TestQuota_ExplainedWithoutRoom(t *testing.T) {
 	t.Parallel()
-	c := newCustomer(t, 1, func(cfg *node.Config) { cfg.Limits.MaxQuotas = 1 })
+	c := newCustomer(t, 1, func(cfg *config.Config) { cfg.Limits.MaxQuotas = 1 })
 	m := c.Members[0]
 	c.spend(m, 1, 200)
 	nodetest.Exchange(t, "POST", nodetest.PublicURL(m)+"/api/v1/api-keys", c.user.Token,
 		map[string]any{"name": "k2", "organization_id": c.user.Org, "scopes": []string{"events:read"}, "owner": "cus_2"}, &c.key, 201)
 	c.spend(m, 1, 429)
-	if p := c.explain(m, node.LimitsQuery{Subject: c.key.ID, Policy: "year"}); p.Remaining != 1000 || p.Quota.Refusing != explain.NoRoom || p.NextPass != nil {
+	if p := c.explain(m, adminapi.LimitsQuery{Subject: c.key.ID, Policy: "year"}); p.Remaining != 1000 || p.Quota.Refusing != explain.NoRoom || p.NextPass != nil {
 		t.Errorf("got %+v, %+v", p, p.Quota)
 	}
 }
@@ -224,19 +226,19 @@ func TestQuota_ExplainedWithoutRoom(t *testing.T) {
 // A reset by name finds a quota that is in use, and still works for a rate whose window a quota could have.
 func TestQuota_ResetByName(t *testing.T) {
 	t.Parallel()
-	c := newCustomer(t, 1, func(cfg *node.Config) {
-		cfg.Limits.Policies = append(cfg.Limits.Policies, node.PolicyConfig{
-			Name: "day", By: []string{"address"}, RuleConfig: node.RuleConfig{Limit: 500, Window: node.Duration(24 * time.Hour), Algorithm: "sliding_window"},
+	c := newCustomer(t, 1, func(cfg *config.Config) {
+		cfg.Limits.Policies = append(cfg.Limits.Policies, config.PolicyConfig{
+			Name: "day", By: []string{"address"}, RuleConfig: config.RuleConfig{Limit: 500, Window: tomlfile.Duration(24 * time.Hour), Algorithm: "sliding_window"},
 		})
 	})
 	m := c.Members[0]
 	c.spend(m, 1, 200)
-	var rate node.LimitsExplained
-	if p := nodetest.AdminCall(t, m, "/v1/limits/explain", node.LimitsQuery{Subject: "127.0.0.1", Policy: "day"}, &rate); p.Code != "" {
+	var rate adminapi.LimitsExplained
+	if p := nodetest.AdminCall(t, m, "/v1/limits/explain", adminapi.LimitsQuery{Subject: "127.0.0.1", Policy: "day"}, &rate); p.Code != "" {
 		t.Fatal(p.Error())
 	}
-	for _, bucket := range []string{rate.Policies[0].Bucket, c.explain(m, node.LimitsQuery{Subject: c.key.ID, Policy: "year"}).Bucket} {
-		if p := nodetest.AdminCall(t, m, "/v1/limits/reset", node.LimitsQuery{Subject: bucket}, new(node.LimitsReset)); p.Code != "" {
+	for _, bucket := range []string{rate.Policies[0].Bucket, c.explain(m, adminapi.LimitsQuery{Subject: c.key.ID, Policy: "year"}).Bucket} {
+		if p := nodetest.AdminCall(t, m, "/v1/limits/reset", adminapi.LimitsQuery{Subject: bucket}, new(adminapi.LimitsReset)); p.Code != "" {
 			t.Fatalf("reset %s: %s", bucket, p.Error())
 		}
 	}
@@ -246,7 +248,7 @@ func TestQuota_ResetByName(t *testing.T) {
 func TestQuota_ServingWithoutALeader_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := newCustomer(t, 3, func(cfg *node.Config) { cfg.OnFailure = "serve" })
+	c := newCustomer(t, 3, func(cfg *config.Config) { cfg.OnFailure = "serve" })
 	m := c.Members[0]
 	c.spend(m, 1, 200)
 	c.Stop(1)

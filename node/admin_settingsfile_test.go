@@ -7,7 +7,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"sluice/node"
+	"sluice/node/adminapi"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 )
 
@@ -23,7 +24,7 @@ func TestSettingsFile_IsAppliedOnceForEachChange(t *testing.T) {
 		}
 	}
 	deliver(delivered)
-	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Admin(i, cfg)
 		cfg.SettingsFile = path
 	}))
@@ -39,7 +40,7 @@ func TestSettingsFile_IsAppliedOnceForEachChange(t *testing.T) {
 	}
 	wantVersion(1)
 	nodetest.Exchange(t, http.MethodPut, nodetest.AdminURL(m)+"/settings", "",
-		node.SettingsPut{Text: new(byHand), ExpectedVersion: new(uint64(1))}, nil, http.StatusOK)
+		adminapi.SettingsPut{Text: new(byHand), ExpectedVersion: new(uint64(1))}, nil, http.StatusOK)
 
 	c.Stop(0)
 	deliver("limits.user.limt = 7\n")
@@ -62,7 +63,7 @@ func TestSettingsFile_WaitsUntilTheNodesAgree(t *testing.T) {
 	dir := t.TempDir()
 	path := func(i int) string { return filepath.Join(dir, fmt.Sprint(i)) }
 	nodetest.WriteFiles(t, map[string][]byte{path(0): []byte("limits.user.limit = 5\n"), path(1): []byte("limits.user.limit = 6\n")})
-	c := nodetest.Start(t, 2, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 2, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Admin(i, cfg)
 		cfg.SettingsFile = path(i)
 	}))

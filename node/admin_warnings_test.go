@@ -15,7 +15,8 @@ import (
 	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/authapi/explain"
 	"sluice/authapi/warning"
-	"sluice/node"
+	"sluice/node/adminapi"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 )
 
@@ -79,7 +80,7 @@ func startWarnedNode(t *testing.T, trusted ...string) *warnedNode {
 	t.Cleanup(upstream.Close)
 	clocks, option := nodetest.Clocks(1)
 	n := &warnedNode{t: t, clock: clocks[0], issuer: issuertest.Start(t, issuertest.Okta)}
-	n.cluster = nodetest.Start(t, 1, option, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	n.cluster = nodetest.Start(t, 1, option, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		cfg.TrustedProxies = trusted
 	}))
@@ -91,7 +92,7 @@ func startWarnedNode(t *testing.T, trusted ...string) *warnedNode {
 
 func (n *warnedNode) apply(after uint64, text string) {
 	n.t.Helper()
-	nodetest.Exchange(n.t, "PUT", nodetest.AdminURL(n.Member)+"/settings", "", node.SettingsPut{Text: &text, ExpectedVersion: &after, Prune: true}, nil, 200)
+	nodetest.Exchange(n.t, "PUT", nodetest.AdminURL(n.Member)+"/settings", "", adminapi.SettingsPut{Text: &text, ExpectedVersion: &after, Prune: true}, nil, 200)
 }
 
 // write sends bytes on a connection that stays open until the test ends, and returns the response's status line.

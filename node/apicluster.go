@@ -4,13 +4,15 @@ import (
 	"context"
 	"slices"
 
-	"sluice/authapi"
 	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
+	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/node/consensus"
 	"sluice/node/gossip"
 	"sluice/node/limits"
 	"sluice/node/membership"
+	"sluice/node/secret"
 	"sluice/node/settings"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
@@ -22,7 +24,7 @@ type apiCluster struct {
 	membership *membership.Membership
 	settings   *settings.Live
 	clusterID  func() string
-	health     func() []authapi.HealthCheck
+	health     func() []cluster.HealthCheck
 	spawn      func(func())
 
 	servesWithoutLeader bool
@@ -95,14 +97,14 @@ func (a *apiCluster) Leader() bool {
 func (a *apiCluster) Sole() bool { return a.membership.Sole() }
 
 // Health implements authapi.Cluster.
-func (a *apiCluster) Health() []authapi.HealthCheck { return a.health() }
+func (a *apiCluster) Health() []cluster.HealthCheck { return a.health() }
 
 // What this package hands to authapi.
 var (
-	_ authapi.State   = (*raftfsm.View)(nil)
-	_ authapi.Cluster = (*apiCluster)(nil)
-	_ authapi.Limits  = (*limits.Limits)(nil)
-	_ authapi.Sealer  = (*Sealer)(nil)
+	_ cluster.State     = (*raftfsm.View)(nil)
+	_ cluster.Cluster   = (*apiCluster)(nil)
+	_ policy.Limits     = (*limits.Limits)(nil)
+	_ credential.Sealer = (*secret.Sealer)(nil)
 
 	_ limiter.Transport = (*gossip.Gossip)(nil)
 )

@@ -21,7 +21,7 @@ import (
 	"time"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 	"sluice/raftfsm/state"
 )
@@ -37,7 +37,7 @@ func startForCallers(t testing.TB, n int) *callers {
 	t.Helper()
 	c := &callers{t: t, client: http.Client{Transport: &http.Transport{}, Timeout: nodetest.Timeout}}
 	t.Cleanup(c.client.CloseIdleConnections)
-	c.Cluster = nodetest.Start(t, n, nodetest.WithConfig(func(_ int, cfg *node.Config) {
+	c.Cluster = nodetest.Start(t, n, nodetest.WithConfig(func(_ int, cfg *config.Config) {
 		cfg.TrustedProxies = []string{"127.0.0.0/8"}
 		cfg.Auth.SigningAlgorithm = "HS256" // forgeries are made with its secret
 		cfg.Limits.Anonymous.Limit, cfg.Limits.User.Limit, cfg.Limits.APIKey.Limit = 1e6, 1e6, 1e6

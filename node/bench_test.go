@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"sluice/authapi"
+	"sluice/authapi/operator"
 	"sluice/node/nodetest"
 )
 
@@ -60,7 +60,7 @@ func BenchmarkImport(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		var report authapi.ImportReport
+		var report operator.ImportReport
 		err = json.NewDecoder(resp.Body).Decode(&report)
 		resp.Body.Close()
 		if err != nil || report.Users != perCall/2 || report.Keys != perCall/2 {

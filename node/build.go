@@ -29,6 +29,7 @@ import (
 	"sluice/node/peer"
 	"sluice/node/secret/rotation"
 	"sluice/node/settings"
+	"sluice/node/trust"
 	"sluice/node/webhook"
 	"sluice/raftfsm/state"
 )
@@ -127,7 +128,7 @@ func (n *Node) openAdmin() error {
 	c := n.cfg.Admin
 	listens := c.Listen != "" || n.opts.admin != nil
 	if !listens {
-		c = AdminConfig{}
+		c = trust.AdminConfig{}
 	}
 	log := n.log.With("component", "admin")
 	access, err := adminhttp.NewAccess(c, n.sessions, log)

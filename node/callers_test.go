@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/adminapi"
 	"sluice/node/clustertime"
 	"sluice/node/nodetest"
 	"sluice/node/peer"
@@ -24,7 +24,7 @@ func TestPeerCalls_RefuseARemovedNode_Long(t *testing.T) {
 	leader, followers := c.Members[c.Leader()], c.Followers()
 	follower, removed := c.Members[followers[0]], c.Members[followers[1]].Node.ID()
 	c.Stop(followers[1])
-	if err := nodetest.AdminPost(leader, "/v1/cluster/remove", node.RemoveNode{Node: removed}, new(node.RemovedNode)); err != nil {
+	if err := nodetest.AdminPost(leader, "/v1/cluster/remove", adminapi.RemoveNode{Node: removed}, new(adminapi.RemovedNode)); err != nil {
 		t.Fatal(err)
 	}
 	nodetest.WaitCaughtUp(t, follower.Node, leader.Node)

@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 )
 
@@ -100,7 +100,7 @@ func TestTLS_ServesAndReloads_Long(t *testing.T) {
 	a := newAuthority(t)
 	dir := t.TempDir()
 	certFile, keyFile := a.issue(dir, 100)
-	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Admin(i, cfg)
 		cfg.HTTP.TLSCert, cfg.HTTP.TLSKey = certFile, keyFile
 	}))

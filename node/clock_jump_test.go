@@ -10,8 +10,9 @@ import (
 	"time"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
+	"sluice/node/tomlfile"
 )
 
 // setClock sets a member's clock, and waits until its limiter has taken up the new time.
@@ -48,10 +49,10 @@ func TestClock_JumpCostsSharesThatReturn_Long(t *testing.T) {
 		t.Run(fmt.Sprintf("%d nodes, restart %t", tt.nodes, tt.restart), func(t *testing.T) {
 			t.Parallel()
 			clocks, option := nodetest.Clocks(tt.nodes)
-			c := nodetest.Start(t, tt.nodes, option, nodetest.WithConfig(func(i int, cfg *node.Config) {
+			c := nodetest.Start(t, tt.nodes, option, nodetest.WithConfig(func(i int, cfg *config.Config) {
 				nodetest.Hourly(i, cfg)
 				cfg.Limits.Anonymous.Limit, cfg.Limits.Anonymous.Algorithm = 300, "sliding_window"
-				cfg.RestoreSharesAfter = node.Duration(time.Minute) // as sluice init writes
+				cfg.RestoreSharesAfter = tomlfile.Duration(time.Minute) // as sluice init writes
 			}))
 			i := (c.Leader() + 1) % tt.nodes
 			m := c.Members[i]
@@ -109,9 +110,9 @@ func TestClock_JumpBeginsAPeriodEarly_Long(t *testing.T) {
 	eve := end.Sub(now) - day
 	clocks, option := nodetest.Clocks(1)
 	clocks[0].Set(eve)
-	m := nodetest.Start(t, 1, option, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	m := nodetest.Start(t, 1, option, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Hourly(i, cfg)
-		cfg.Limits.Anonymous.Limit, cfg.Limits.Anonymous.Window = 300, node.WindowMonth
+		cfg.Limits.Anonymous.Limit, cfg.Limits.Anonymous.Window = 300, tomlfile.Month
 	})).Members[0]
 	waitPasses(t, m, "192.0.2.1")
 	setClock(t, m, clocks[0], eve+2*day)

@@ -34,7 +34,7 @@ func listenerURL(listen, peerAddress string, secure bool) string {
 }
 
 // publicURL returns where clients reach the API, for the examples that the console shows.
-func publicURL(cfg *Config, peerAddress string) string {
+func publicURL(cfg *config.Config, peerAddress string) string {
 	for _, name := range cfg.HTTP.ACME.Names() { // the certificates are not valid for the listener's address
 		servesAPI := len(cfg.APIHosts) == 0 || slices.Contains(cfg.APIHosts, name)
 		if cfg.PublicURL == "" && servesAPI {
@@ -46,7 +46,7 @@ func publicURL(cfg *Config, peerAddress string) string {
 
 // consoleURL returns where the pages of other nodes find the console of the operators' listener ln, or "". A loopback address
 // means the same to all nodes only if they run on one machine.
-func consoleURL(cfg *Config, ln net.Listener, peerAddress string) string {
+func consoleURL(cfg *config.Config, ln net.Listener, peerAddress string) string {
 	if ln == nil {
 		return ""
 	}

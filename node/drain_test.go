@@ -13,8 +13,10 @@ import (
 	"time"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/config"
+	"sluice/node/config/routes"
 	"sluice/node/nodetest"
+	"sluice/node/tomlfile"
 )
 
 // stopping is a cluster in front of an application. Its event streams end only at /answer, and only after finish.
@@ -24,7 +26,7 @@ type stopping struct {
 	finish func()
 }
 
-func startStopping(t *testing.T, nodes int, change func(*node.Config)) *stopping {
+func startStopping(t *testing.T, nodes int, change func(*config.Config)) *stopping {
 	finished := make(chan struct{})
 	up := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/app/quick" {
@@ -44,15 +46,15 @@ func startStopping(t *testing.T, nodes int, change func(*node.Config)) *stopping
 		}
 	}))
 	t.Cleanup(up.Close)
-	c := nodetest.Start(t, nodes, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, nodes, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Admin(i, cfg)
 		nodetest.Generous(i, cfg)
-		const long = node.Duration(nodetest.Timeout)
+		const long = tomlfile.Duration(nodetest.Timeout)
 		cfg.HTTP.DrainTimeout = long
-		cfg.Routes = []node.RouteConfig{{
+		cfg.Routes = []routes.Entry{{
 			Name: "app", Path: "/app", Upstream: up.URL, ConnectTimeout: long, Timeout: long, IdleTimeout: long, EjectTime: long,
 			WebSocketIdle: long, MaxBodyBytes: 1, MaxRequests: 10, MaxFails: 1, MaxWebSockets: 1,
-			Rules: []node.RouteRuleConfig{{Methods: []string{"*"}, Anonymous: true, Cost: 1}},
+			Rules: []routes.Rule{{Methods: []string{"*"}, Anonymous: true, Cost: 1}},
 		}}
 		if change != nil {
 			change(cfg)
@@ -168,7 +170,7 @@ func TestDrain_LaterRequestsGetFiveSeconds_Long(t *testing.T) {
 func TestDrain_AllNodesKeepServing_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	s := startStopping(t, 3, func(cfg *node.Config) { cfg.HTTP.DrainDelay = node.Duration(nodetest.Stall) })
+	s := startStopping(t, 3, func(cfg *config.Config) { cfg.HTTP.DrainDelay = tomlfile.Duration(nodetest.Stall) })
 	answer := s.begin(0, "POST", "/app/answer")
 	drains := []func(){s.drain(0), s.drain(1), s.drain(2)}
 	s.waitLogged("app (1)") // drain_delay is over
@@ -209,7 +211,7 @@ func TestDrain_OtherNodesTakeOver_Long(t *testing.T) {
 func TestDrain_UntilAPeerIsBack_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	s := startStopping(t, 3, func(cfg *node.Config) { cfg.HTTP.DrainDelay = node.Duration(nodetest.Stall) })
+	s := startStopping(t, 3, func(cfg *config.Config) { cfg.HTTP.DrainDelay = tomlfile.Duration(nodetest.Stall) })
 	answer := s.begin(0, "POST", "/app/answer")
 	first, second, third := s.drain(0), s.drain(1), s.drain(2)
 	s.waitLogged("app (1)")

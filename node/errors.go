@@ -3,26 +3,28 @@ package node
 import (
 	"errors"
 
-	"sluice/authapi"
 	"sluice/limiter"
 	"sluice/node/config"
+	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/membership"
+	"sluice/node/secret"
 	"sluice/raftfsm"
 	"sluice/raftfsm/logstore"
+	"sluice/raftfsm/state"
 )
 
 // Errors that end a node. Each is final for this process. [NeedsOperator] tells which ones the next start would give again.
 var (
 	// ErrOtherKey means that this node does not hold the key that the cluster's secrets at rest are sealed under.
-	ErrOtherKey = authapi.ErrSecretsKey
+	ErrOtherKey = state.ErrSecretsKey
 )
 
 // NeedsOperator reports whether a restart would fail with the same error until an operator changes the data directory, the
 // secrets or the configuration. Other errors may be temporary, such as a port in use or a cluster that refuses the node for now.
 func NeedsOperator(err error) bool {
 	for _, final := range []error{
-		ErrNotDataDir, ErrLogLost, ErrFormationChanged, ErrOtherKey, ErrRemoved, ErrLeft, ErrTwin, ErrSuperseded, ErrRecovering, ErrWeakSecret,
+		datadir.ErrNotDataDir, consensus.ErrLogLost, membership.ErrFormationChanged, ErrOtherKey, membership.ErrRemoved, datadir.ErrLeft, membership.ErrTwin, ErrSuperseded, datadir.ErrRecovering, secret.ErrWeakSecret,
 		raftfsm.ErrSchema, raftfsm.ErrDamaged, logstore.ErrCorrupt, datadir.ErrDamaged, limiter.ErrDamaged,
 	} {
 		if errors.Is(err, final) {

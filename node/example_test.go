@@ -8,11 +8,12 @@ import (
 	"syscall"
 
 	"sluice/node"
+	"sluice/node/config"
 )
 
 // This program runs a node from the file that `sluice init` has written, until it gets a signal.
 func ExampleOpen() {
-	cfg, err := node.LoadConfig("/etc/sluice/node.toml", os.Environ())
+	cfg, err := config.Load("/etc/sluice/node.toml", os.Environ())
 	if err != nil {
 		log.Fatal(err)
 	}

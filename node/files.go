@@ -26,7 +26,7 @@ type openFiles struct {
 }
 
 // filesNeeded returns how many descriptors the configuration can use at most.
-func filesNeeded(c *Config) uint64 {
+func filesNeeded(c *config.Config) uint64 {
 	n := ownFiles + c.HTTP.MaxConns + peer.MaxPendingHandshakes + config.MaxServers*peer.MaxConnsPerPeer
 	if c.Admin.Listen != "" {
 		n += admin.MaxConns
@@ -46,7 +46,7 @@ func filesNeeded(c *Config) uint64 {
 
 // checkFiles raises the limit of open files as far as allowed. If the configuration needs more, it lowers the number of
 // connections to the public listener. Refusing clients is better than being unable to open the node's own files.
-func checkFiles(c *Config, raise func() (uint64, error), log *slog.Logger) (files openFiles, maxConns int, err error) {
+func checkFiles(c *config.Config, raise func() (uint64, error), log *slog.Logger) (files openFiles, maxConns int, err error) {
 	files.needed, maxConns = filesNeeded(c), c.HTTP.MaxConns
 	if files.limit, err = raise(); err != nil {
 		log.Warn("limit of open files not known", "error", err)

@@ -6,11 +6,14 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+
+	"sluice/node/config"
+	"sluice/node/config/routes"
 )
 
 func TestCheckFiles(t *testing.T) {
 	t.Parallel()
-	c := DefaultConfig()
+	c := config.Default()
 	c.HTTP.MaxConns = 10_000
 	base, needed := c, filesNeeded(&c)
 	for _, test := range []struct {
@@ -43,7 +46,7 @@ func TestCheckFiles(t *testing.T) {
 			}
 		})
 	}
-	c.GRPC.Listen, c.Routes = ":9000", []RouteConfig{{Upstreams: []string{"http://a", "http://b"}, MaxRequests: 100}}
+	c.GRPC.Listen, c.Routes = ":9000", []routes.Entry{{Upstreams: []string{"http://a", "http://b"}, MaxRequests: 100}}
 	if got, want := filesNeeded(&c), needed+uint64(c.GRPC.MaxConns)+200; got != want {
 		t.Fatalf("with a listener for gRPC and a route %d files are needed, want %d", got, want)
 	}

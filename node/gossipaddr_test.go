@@ -7,6 +7,7 @@ import (
 
 	"sluice/limiter/longtest"
 	"sluice/node"
+	"sluice/node/adminapi"
 	"sluice/node/nodetest"
 	"sluice/node/nodetest/dnstest"
 )
@@ -55,7 +56,7 @@ func TestGossip_OwnNameLeadsElsewhere_Long(t *testing.T) {
 		t.Helper()
 		nodetest.WaitFor(t, "all nodes to hear each other", func() error {
 			for i, m := range c.Members {
-				var s node.ClusterStatus
+				var s adminapi.ClusterStatus
 				nodetest.Exchange(t, "GET", nodetest.AdminURL(m)+"/cluster", "", nil, &s, 200)
 				for _, n := range s.Nodes {
 					if len(n.Problems) > 0 {

@@ -29,23 +29,25 @@ import (
 
 	"sluice/authapi/gubernatorpb"
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
+	"sluice/node/secret"
+	"sluice/node/tomlfile"
 )
 
 // withGRPC turns the listeners on, with limits long enough that no test sees two windows.
-func withGRPC(_ int, cfg *node.Config) {
-	const long = node.Duration(30 * 24 * time.Hour)
+func withGRPC(_ int, cfg *config.Config) {
+	const long = tomlfile.Duration(30 * 24 * time.Hour)
 	cfg.GRPC.Listen, cfg.Gubernator.Listen = "127.0.0.1:0", "127.0.0.1:0"
 	cfg.RoutesDefault = "allow"
-	cfg.Limits.Anonymous = node.RuleConfig{Limit: 50, Window: long, Algorithm: "fixed_window"}
-	cfg.Limits.Policies = []node.PolicyConfig{
-		{Name: "by-user", By: []string{"descriptor"}, Charge: "before", RuleConfig: node.RuleConfig{Limit: 60, Window: long, Algorithm: "fixed_window"}},
-		{Name: "of-all", By: []string{"descriptor"}, Charge: "before", RuleConfig: node.RuleConfig{Limit: 150, Window: long, Algorithm: "sliding_window"}},
+	cfg.Limits.Anonymous = config.RuleConfig{Limit: 50, Window: long, Algorithm: "fixed_window"}
+	cfg.Limits.Policies = []config.PolicyConfig{
+		{Name: "by-user", By: []string{"descriptor"}, Charge: "before", RuleConfig: config.RuleConfig{Limit: 60, Window: long, Algorithm: "fixed_window"}},
+		{Name: "of-all", By: []string{"descriptor"}, Charge: "before", RuleConfig: config.RuleConfig{Limit: 150, Window: long, Algorithm: "sliding_window"}},
 	}
-	cfg.Limits.Descriptors = []node.DescriptorConfig{
-		{Domain: "edge", Entries: []node.DescriptorEntryConfig{{Key: "user"}}, Policy: "by-user"},
-		{Domain: "edge", Entries: []node.DescriptorEntryConfig{{Key: "generic_key", Value: "all"}}, Policy: "of-all"},
+	cfg.Limits.Descriptors = []config.DescriptorConfig{
+		{Domain: "edge", Entries: []config.DescriptorEntryConfig{{Key: "user"}}, Policy: "by-user"},
+		{Domain: "edge", Entries: []config.DescriptorEntryConfig{{Key: "generic_key", Value: "all"}}, Policy: "of-all"},
 	}
 }
 
@@ -287,7 +289,7 @@ func TestGRPC_OffByDefault(t *testing.T) {
 	if n.GRPCAddr() != nil || n.GubernatorAddr() != nil {
 		t.Errorf("listening on %v and %v", n.GRPCAddr(), n.GubernatorAddr())
 	}
-	if cfg := node.DefaultConfig(); cfg.GRPC.Listen != "" || cfg.Gubernator.Listen != "" {
+	if cfg := config.Default(); cfg.GRPC.Listen != "" || cfg.Gubernator.Listen != "" {
 		t.Errorf("on by default: %+v", cfg.GRPC)
 	}
 }
@@ -295,9 +297,9 @@ func TestGRPC_OffByDefault(t *testing.T) {
 // While the node drains its health service says so, and calls are answered until the end.
 func TestGRPC_Drains(t *testing.T) {
 	t.Parallel()
-	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		withGRPC(i, cfg)
-		cfg.HTTP.DrainDelay = node.Duration(nodetest.Stall)
+		cfg.HTTP.DrainDelay = tomlfile.Duration(nodetest.Stall)
 	}))
 	conn := dialAll(t, c)[0]
 	ctx := within(t)
@@ -346,11 +348,11 @@ func TestGRPC_TLSAndToken(t *testing.T) {
 	pool := x509.NewCertPool()
 	pool.AddCert(authority.cert)
 	secure := credentials.NewTLS(&tls.Config{RootCAs: pool})
-	token := node.NewSecret()
-	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	token := secret.New()
+	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		withGRPC(i, cfg)
 		nodetest.Admin(i, cfg)
-		cfg.GRPC.TLSCert, cfg.GRPC.TLSKey, cfg.GRPC.Token = cert, key, node.Secret(token)
+		cfg.GRPC.TLSCert, cfg.GRPC.TLSKey, cfg.GRPC.Token = cert, key, secret.Secret(token)
 	}))
 	n := c.Members[0].Node
 	call := func(options ...grpc.DialOption) error {

@@ -3,6 +3,7 @@ package node
 import (
 	"sluice/authapi"
 	"sluice/authapi/account/hashworker"
+	"sluice/authapi/account/password"
 )
 
 // startHashing moves password hashing to a separate process, if WithHashWorker named one.
@@ -10,6 +11,6 @@ func (n *Node) startHashing(config *authapi.Config) {
 	if n.opts.hashWorker == "" {
 		return
 	}
-	n.hashing = hashworker.New(n.opts.hashWorker, n.opts.hashWorkerArgs, authapi.HashesAtOnce(config.Auth.Argon2), n.log.With("component", "passwords"))
+	n.hashing = hashworker.New(n.opts.hashWorker, n.opts.hashWorkerArgs, password.HashesAtOnce(config.Auth.Argon2), n.log.With("component", "passwords"))
 	config.HashWorker = n.hashing
 }

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"sluice/authapi"
+	"sluice/authapi/cluster"
 	"sluice/authapi/tick"
 	"sluice/limiter"
 	"sluice/node/clustertime"
@@ -39,9 +39,9 @@ const (
 //
 // A failed check takes the node out of the load balancer, so a check fails only if the node cannot decide correctly. Lesser
 // problems, such as a silent peer or a full table, are reported as Degraded.
-func (n *Node) Health() []authapi.HealthCheck {
+func (n *Node) Health() []cluster.HealthCheck {
 	checks := n.checks()
-	list := make([]authapi.HealthCheck, len(checks))
+	list := make([]cluster.HealthCheck, len(checks))
 	for i, c := range checks {
 		list[i] = c.HealthCheck
 	}
@@ -50,15 +50,15 @@ func (n *Node) Health() []authapi.HealthCheck {
 
 // check is a health check, with the facts that other nodes decide by.
 type check struct {
-	authapi.HealthCheck
+	cluster.HealthCheck
 	code  problem.Code // of its problem; "" means the check's name
 	nodes []string     // the ids of the peers that its problem is about
 }
 
-func plain(c authapi.HealthCheck) check { return check{HealthCheck: c} }
+func plain(c cluster.HealthCheck) check { return check{HealthCheck: c} }
 
 func failed(name string, code problem.Code, text string) check {
-	return check{HealthCheck: authapi.HealthCheck{Name: name, Err: errors.New(text)}, code: code}
+	return check{HealthCheck: cluster.HealthCheck{Name: name, Err: errors.New(text)}, code: code}
 }
 
 // problem returns what the check has found. ok is false if nothing is wrong.
@@ -113,8 +113,8 @@ func (n *Node) catchingUp() bool {
 	return n.cluster.servesWithoutLeader && !n.replica.Freshness().Confirmed() && !n.replica.Resumed()
 }
 
-func (n *Node) checkCluster() authapi.HealthCheck {
-	c := authapi.HealthCheck{Name: "cluster", Detail: n.clusterID()}
+func (n *Node) checkCluster() cluster.HealthCheck {
+	c := cluster.HealthCheck{Name: "cluster", Detail: n.clusterID()}
 	if n.replica.Running() == nil {
 		c.Err = errors.New("not formed yet")
 		if w := n.membership.Waiting(); w != "" {
@@ -139,7 +139,7 @@ func checkStorage(disks *consensus.Disks, noneWrites bool) check {
 		c.Tolerated = noneWrites && disks.Full()
 		return c
 	}
-	return check{HealthCheck: authapi.HealthCheck{Name: "storage", Degraded: found.Text}, code: found.Code}
+	return check{HealthCheck: cluster.HealthCheck{Name: "storage", Degraded: found.Text}, code: found.Code}
 }
 
 // watchFullDisks keeps n.noneWrites current until ctx ends. It is for a node that serves without a leader.
@@ -157,8 +157,8 @@ func (n *Node) watchFullDisks(ctx context.Context) {
 	}
 }
 
-func checkLeader(replica *consensus.Replica, cfg *Config) authapi.HealthCheck {
-	c := authapi.HealthCheck{Name: "leader", Detail: replica.LeaderID()}
+func checkLeader(replica *consensus.Replica, cfg *config.Config) cluster.HealthCheck {
+	c := cluster.HealthCheck{Name: "leader", Detail: replica.LeaderID()}
 	if c.Detail == "" {
 		c.Err = errors.New("no leader known")
 		age, known := replica.Freshness().Age(time.Now())
@@ -169,7 +169,7 @@ func checkLeader(replica *consensus.Replica, cfg *Config) authapi.HealthCheck {
 }
 
 func checkFresh(replica *consensus.Replica, auth *config.AuthConfig) check {
-	c := plain(authapi.HealthCheck{Name: "fresh"})
+	c := plain(cluster.HealthCheck{Name: "fresh"})
 	age, known := replica.Freshness().Age(time.Now())
 	if known {
 		c.Detail = age.Round(time.Millisecond).String() + " old"
@@ -194,8 +194,8 @@ func checkFresh(replica *consensus.Replica, auth *config.AuthConfig) check {
 	return c
 }
 
-func checkHorizon(horizonMillis, nowMillis int64, strict bool) authapi.HealthCheck {
-	c := authapi.HealthCheck{Name: "horizon"}
+func checkHorizon(horizonMillis, nowMillis int64, strict bool) cluster.HealthCheck {
+	c := cluster.HealthCheck{Name: "horizon"}
 	switch {
 	case horizonMillis == 0:
 		c.Err = errors.New("no horizon yet")
@@ -208,8 +208,8 @@ func checkHorizon(horizonMillis, nowMillis int64, strict bool) authapi.HealthChe
 	return c
 }
 
-func checkRoster(rosters []state.Roster, self string) authapi.HealthCheck {
-	c := authapi.HealthCheck{Name: "roster"}
+func checkRoster(rosters []state.Roster, self string) cluster.HealthCheck {
+	c := cluster.HealthCheck{Name: "roster"}
 	switch {
 	case len(rosters) == 0:
 		c.Err = errors.New("no roster yet")
@@ -243,7 +243,7 @@ func checkOpenLimiter(stats *limiter.Stats, away bool, maxBuckets int, strict bo
 		until := time.UnixMilli(stats.GoneUntilMillis).UTC().Format(time.RFC3339)
 		return failed("limiter", problem.ClockMoved, "this node's clock was ahead, and limits were counted there: it decides again at "+until)
 	}
-	return plain(authapi.HealthCheck{Name: "limiter", Degraded: limiterTrouble(stats, maxBuckets, strict)})
+	return plain(cluster.HealthCheck{Name: "limiter", Degraded: limiterTrouble(stats, maxBuckets, strict)})
 }
 
 // limiterTrouble describes problems that need attention but do not stop decisions.
@@ -262,8 +262,8 @@ func limiterTrouble(s *limiter.Stats, maxBuckets int, strict bool) string {
 	return strings.Join(trouble, "; ")
 }
 
-func checkClock(clocks *clustertime.Peers, maxSkew time.Duration, strict bool) authapi.HealthCheck {
-	c := authapi.HealthCheck{Name: "clock"}
+func checkClock(clocks *clustertime.Peers, maxSkew time.Duration, strict bool) cluster.HealthCheck {
+	c := cluster.HealthCheck{Name: "clock"}
 	skew, peers := clocks.Skew()
 	if peers == 0 || skew.Abs() <= maxSkew {
 		return c
@@ -285,7 +285,7 @@ func (n *Node) checkGossip() check {
 }
 
 func checkSilentPeers(silent []limiter.PeerStats, stranded bool) check {
-	c := plain(authapi.HealthCheck{Name: "gossip"})
+	c := plain(cluster.HealthCheck{Name: "gossip"})
 	var parts []string
 	for _, p := range silent {
 		c.nodes = append(c.nodes, p.Node)

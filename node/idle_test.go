@@ -9,12 +9,13 @@ import (
 
 	"sluice/limiter/longtest"
 	"sluice/node"
+	"sluice/node/consensus"
 	"sluice/node/nodetest"
 )
 
 // countedLog counts the reads and appends of all nodes.
 type countedLog struct {
-	node.LogStore
+	consensus.LogStore
 	reads, appends *atomic.Int64
 }
 
@@ -36,7 +37,7 @@ func TestIdle_LeaderDoesNotRepeatItself_Long(t *testing.T) {
 	const nodes, entries, mostReads = 3, 4, 20
 	var reads, appends atomic.Int64
 	nodetest.Start(t, nodes, nodetest.WithOptions(func(int) []node.Option {
-		return []node.Option{node.WithLogStore(func(inner node.LogStore) node.LogStore { return countedLog{inner, &reads, &appends} })}
+		return []node.Option{node.WithLogStore(func(inner consensus.LogStore) consensus.LogStore { return countedLog{inner, &reads, &appends} })}
 	}))
 	// A slow commit is asked about more often, so one calm stretch is enough. The first still has entries of the start.
 	var each []int64

@@ -12,6 +12,8 @@ import (
 	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/limiter/longtest"
 	"sluice/node"
+	"sluice/node/adminapi"
+	"sluice/node/config"
 	"sluice/node/issuers"
 	"sluice/node/nodetest"
 	"sluice/node/tomlfile"
@@ -27,7 +29,7 @@ type issuerCluster struct {
 
 // startIssuerCluster starts nodes that have these entries in their own configuration.
 func startIssuerCluster(t *testing.T, nodes int, i *issuertest.Issuer, entries ...issuers.Entry) *issuerCluster {
-	return &issuerCluster{t: t, issuer: i, Cluster: nodetest.Start(t, nodes, nodetest.WithConfig(func(n int, cfg *node.Config) {
+	return &issuerCluster{t: t, issuer: i, Cluster: nodetest.Start(t, nodes, nodetest.WithConfig(func(n int, cfg *config.Config) {
 		nodetest.Generous(n, cfg)
 		cfg.Auth.Issuers = entries
 	}))}
@@ -35,7 +37,7 @@ func startIssuerCluster(t *testing.T, nodes int, i *issuertest.Issuer, entries .
 
 func (c *issuerCluster) apply(text string) {
 	c.t.Helper()
-	nodetest.Exchange(c.t, "PUT", nodetest.AdminURL(c.Members[0])+"/settings", "", node.SettingsPut{Text: &text, ExpectedVersion: &c.version, Prune: true}, nil, 200)
+	nodetest.Exchange(c.t, "PUT", nodetest.AdminURL(c.Members[0])+"/settings", "", adminapi.SettingsPut{Text: &text, ExpectedVersion: &c.version, Prune: true}, nil, 200)
 	c.version++
 }
 
@@ -156,9 +158,9 @@ func TestIssuerKeys_NeedNoVote_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	c := &issuerCluster{t: t, issuer: issuertest.Start(t, issuertest.Okta)}
-	c.Cluster = nodetest.Start(t, 3, nodetest.WithConfig(func(n int, cfg *node.Config) {
+	c.Cluster = nodetest.Start(t, 3, nodetest.WithConfig(func(n int, cfg *config.Config) {
 		nodetest.Generous(n, cfg)
-		cfg.Membership.StabilizationTime = node.Duration(time.Hour)
+		cfg.Membership.StabilizationTime = tomlfile.Duration(time.Hour)
 	}))
 	c.apply(c.entry(""))
 	c.await("the first fetch", http.StatusOK)

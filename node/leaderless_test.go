@@ -12,7 +12,9 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/limiter/longtest"
 	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
+	"sluice/node/tomlfile"
 	"sluice/raftfsm/state"
 )
 
@@ -21,10 +23,10 @@ func TestStart_WithoutLeader_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	disks := make(nodetest.Disks, 3)
-	c := nodetest.Start(t, 3, nodetest.WithOptions(disks.Options), nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 3, nodetest.WithOptions(disks.Options), nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		cfg.Admin.Listen = "127.0.0.1:0"
-		cfg.Raft.SnapshotThreshold, cfg.Raft.SnapshotInterval = 64, node.Duration(time.Second)
+		cfg.Raft.SnapshotThreshold, cfg.Raft.SnapshotInterval = 64, tomlfile.Duration(time.Second)
 	}))
 	leader, followers := c.Leader(), c.Followers()
 	m := c.Members[leader]
@@ -105,8 +107,8 @@ func TestServe_WaitsIfThereIsALeader_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	disks := make(nodetest.Disks, 3)
-	c := nodetest.Start(t, 3, nodetest.WithOptions(disks.Options), nodetest.WithConfig(func(_ int, cfg *node.Config) {
-		cfg.OnFailure, cfg.Raft = "serve", node.DefaultConfig().Raft
+	c := nodetest.Start(t, 3, nodetest.WithOptions(disks.Options), nodetest.WithConfig(func(_ int, cfg *config.Config) {
+		cfg.OnFailure, cfg.Raft = "serve", config.Default().Raft
 	}))
 	leader, followers := c.Leader(), c.Followers()
 	c.Stop(leader)

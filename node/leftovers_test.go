@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"sluice/node"
+	"sluice/node/consensus"
 	"sluice/node/nodetest"
 )
 
@@ -28,7 +28,7 @@ func TestOpen_RemovesUnfinished(t *testing.T) {
 		}
 	}
 	free[0].Store(nodetest.GiB / 8)
-	if _, err := c.Open(0); !errors.Is(err, node.ErrNoSpace) {
+	if _, err := c.Open(0); !errors.Is(err, consensus.ErrNoSpace) {
 		t.Fatalf("a start on a full disk: %v", err)
 	}
 	for _, name := range left {

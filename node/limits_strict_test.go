@@ -6,17 +6,18 @@ import (
 	"testing"
 	"time"
 
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
+	"sluice/node/tomlfile"
 )
 
 // A client floods three nodes in turn. Its sixth request after any admitted one passes only when that one is a window old.
 func TestSlidingWindow_NoSpanIsOver(t *testing.T) {
 	t.Parallel()
 	const limit, window = 5, 4 * time.Second
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(_ int, cfg *node.Config) {
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(_ int, cfg *config.Config) {
 		cfg.TrustedProxies = []string{"127.0.0.0/8"}
-		cfg.Limits.Anonymous = node.RuleConfig{Limit: limit, Window: node.Duration(window), Algorithm: "sliding_window"}
+		cfg.Limits.Anonymous = config.RuleConfig{Limit: limit, Window: tomlfile.Duration(window), Algorithm: "sliding_window"}
 	}))
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
@@ -41,7 +42,7 @@ func TestSlidingWindow_NoSpanIsOver(t *testing.T) {
 func TestQuota_RemainingCountsDown(t *testing.T) {
 	t.Parallel()
 	const limit = 5
-	c := newCustomer(t, 3, func(cfg *node.Config) { cfg.Limits.Policies[0].Limit = limit })
+	c := newCustomer(t, 3, func(cfg *config.Config) { cfg.Limits.Policies[0].Limit = limit })
 	for left := limit - 1; left >= 0; left-- {
 		header := nodetest.Exchange(t, "GET", nodetest.PublicURL(c.Members[left%3])+"/api/v1/auth/verify", c.key.Key, nil, nil, http.StatusOK)
 		if got := header.Get("X-RateLimit-Remaining"); got != strconv.Itoa(left) {

@@ -19,6 +19,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest/authtest"
+	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
@@ -173,7 +174,7 @@ func BenchmarkLookup(b *testing.B) {
 func benchmarkLookup(b *testing.B, n int) {
 	fsm := keyState(b, n)
 	srv, err := authapi.New(authapi.Config{
-		State: fsm.View(), Cluster: authtest.NewCluster(), Limits: admitAll{}, Sealer: authtest.NewSealer(), Limit: authapi.DefaultLimits(),
+		State: fsm.View(), Cluster: authtest.NewCluster(), Limits: admitAll{}, Sealer: authtest.NewSealer(), Limit: policy.DefaultLimits(),
 	})
 	if err != nil {
 		b.Fatal(err)

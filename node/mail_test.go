@@ -19,7 +19,7 @@ import (
 
 // withMail gives the first n nodes a mail server.
 func withMail(server *authtest.MailServer, n int) nodetest.Option {
-	return nodetest.WithConfig(func(i int, cfg *node.Config) {
+	return nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Admin(i, cfg)
 		nodetest.Generous(i, cfg)
 		if i < n {

@@ -11,7 +11,10 @@ import (
 	"time"
 
 	"sluice/node"
+	"sluice/node/config"
+	"sluice/node/datadir"
 	"sluice/node/nodetest"
+	"sluice/node/secret"
 )
 
 func TestCluster_WritesAnywhereReadsEverywhere(t *testing.T) {
@@ -86,16 +89,16 @@ func TestOpen_DataDirInUse(t *testing.T) {
 	c := nodetest.New(t, 2)
 	c.Start(0)
 	c.Members[1].Config.DataDir = c.Members[0].Dir
-	if _, err := c.Open(1); !errors.Is(err, node.ErrDataDirInUse) {
+	if _, err := c.Open(1); !errors.Is(err, datadir.ErrDataDirInUse) {
 		t.Errorf("second node in one directory: %v, want ErrDataDirInUse", err)
 	}
 }
 
 func TestOpen_OtherClusterSecret(t *testing.T) {
 	t.Parallel()
-	c := nodetest.New(t, 2, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.New(t, 2, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		if i == 1 {
-			cfg.Secrets.Cluster = node.Secret(node.NewSecret())
+			cfg.Secrets.Cluster = secret.Secret(secret.New())
 		}
 	}))
 	c.Start(0)
@@ -115,9 +118,9 @@ func TestOpen_OtherClusterSecret(t *testing.T) {
 
 func TestOpen_OtherKey(t *testing.T) {
 	t.Parallel()
-	c := nodetest.New(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.New(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		if i == 2 {
-			cfg.Secrets.Key = node.Secret(node.NewSecret())
+			cfg.Secrets.Key = secret.Secret(secret.New())
 		}
 	}))
 	for i := range c.Members {

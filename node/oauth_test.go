@@ -13,7 +13,7 @@ import (
 
 	"sluice/authapi/apitest/authtest/idp"
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 )
 
@@ -23,7 +23,7 @@ const oauthReturn = "https://app.example.com/signed-in"
 func newOAuthCluster(t *testing.T, n int) (*nodetest.Cluster, *idp.Server) {
 	t.Helper()
 	provider := idp.Start(t, time.Now)
-	c := nodetest.Start(t, n, nodetest.WithConfig(func(_ int, cfg *node.Config) {
+	c := nodetest.Start(t, n, nodetest.WithConfig(func(_ int, cfg *config.Config) {
 		cfg.PublicURL = "http://api.example.com"
 		cfg.TrustedProxies = []string{"127.0.0.0/8"}
 		cfg.Limits.Anonymous.Limit = 100_000

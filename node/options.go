@@ -6,6 +6,8 @@ import (
 	"net"
 	"time"
 
+	"sluice/node/config"
+	"sluice/node/consensus"
 	"sluice/raftfsm/state"
 )
 
@@ -26,8 +28,8 @@ type options struct {
 	peer     net.Listener
 	admin    net.Listener
 	resolver *net.Resolver
-	space    func(string) (DiskSpace, error)
-	logs     func(LogStore) LogStore
+	space    func(string) (consensus.DiskSpace, error)
+	logs     func(consensus.LogStore) consensus.LogStore
 	// hashWorker is a program and its arguments; "": passwords are hashed in this process.
 	hashWorker     string
 	hashWorkerArgs []string
@@ -56,12 +58,14 @@ func WithClock(clock func() time.Time) Option {
 func WithFatal(fatal func(error)) Option { return func(o *options) { o.fatal = fatal } }
 
 // WithDiskSpace replaces the function that reads the free space of a path's file system.
-func WithDiskSpace(look func(path string) (DiskSpace, error)) Option {
+func WithDiskSpace(look func(path string) (consensus.DiskSpace, error)) Option {
 	return func(o *options) { o.space = look }
 }
 
 // WithLogStore wraps Raft's log store, for example to simulate a slow or failing disk.
-func WithLogStore(wrap func(LogStore) LogStore) Option { return func(o *options) { o.logs = wrap } }
+func WithLogStore(wrap func(consensus.LogStore) consensus.LogStore) Option {
+	return func(o *options) { o.logs = wrap }
+}
 
 // WithResolver sets the resolver for the names of other nodes. The default is the system's resolver.
 func WithResolver(r *net.Resolver) Option { return func(o *options) { o.resolver = r } }
@@ -82,7 +86,7 @@ func WithHashWorker(path string, args []string) Option {
 }
 
 // NewLogger returns a logger that writes to w as log specifies. An unknown level means info, and an unknown format JSON.
-func NewLogger(log LogConfig, w io.Writer) *slog.Logger {
+func NewLogger(log config.LogConfig, w io.Writer) *slog.Logger {
 	options := &slog.HandlerOptions{Level: log.SlogLevel()}
 	if log.Format == "text" {
 		return slog.New(slog.NewTextHandler(w, options))

@@ -12,22 +12,24 @@ import (
 	"time"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/datadir"
 	"sluice/node/nodetest"
+	"sluice/node/peer"
+	"sluice/node/secret"
 )
 
 // peerFilesOf gives a member that has not started a certificate of an authority, and returns what issues it another one.
-func peerFilesOf(t *testing.T, m *nodetest.Member, authority node.PeerPair, bundle ...node.PeerPair) (issue func(authority node.PeerPair, bundle ...node.PeerPair)) {
+func peerFilesOf(t *testing.T, m *nodetest.Member, authority peer.Pair, bundle ...peer.Pair) (issue func(authority peer.Pair, bundle ...peer.Pair)) {
 	t.Helper()
 	dir := t.TempDir()
-	id, err := node.NodeID(m.Dir, time.Now())
+	id, err := datadir.NodeID(m.Dir, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
 	m.Config.Peer.TLSCert, m.Config.Peer.TLSKey, m.Config.Peer.TLSCA = filepath.Join(dir, "peer.crt"), filepath.Join(dir, "peer.key"), filepath.Join(dir, "ca.crt")
-	issue = func(authority node.PeerPair, bundle ...node.PeerPair) {
+	issue = func(authority peer.Pair, bundle ...peer.Pair) {
 		t.Helper()
-		pair, err := node.NewPeerCertificate(authority, node.PeerIdentity{NodeID: id, Cluster: m.Config.Cluster}, time.Hour, time.Now())
+		pair, err := peer.NewCertificate(authority, secret.PeerIdentity{NodeID: id, Cluster: m.Config.Cluster}, time.Hour, time.Now())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -50,9 +52,9 @@ func peerFilesOf(t *testing.T, m *nodetest.Member, authority node.PeerPair, bund
 	return issue
 }
 
-func newAuthorityOf(t *testing.T, cluster string) node.PeerPair {
+func newAuthorityOf(t *testing.T, cluster string) peer.Pair {
 	t.Helper()
-	pair, err := node.NewPeerAuthority(cluster, 24*time.Hour, time.Now())
+	pair, err := peer.NewAuthority(cluster, 24*time.Hour, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +68,7 @@ func TestPeerCertificates_RotateUnderLoad_Long(t *testing.T) {
 	t.Parallel()
 	old, next := newAuthorityOf(t, "test"), newAuthorityOf(t, "test")
 	c := nodetest.New(t, 3, nodetest.WithConfig(nodetest.Admin))
-	var issue []func(node.PeerPair, ...node.PeerPair)
+	var issue []func(peer.Pair, ...peer.Pair)
 	for i, m := range c.Members {
 		issue = append(issue, peerFilesOf(t, m, old))
 		c.Start(i)
@@ -103,7 +105,7 @@ func TestPeerCertificates_RotateUnderLoad_Long(t *testing.T) {
 			}
 		})
 	}
-	step := func(what string, authority node.PeerPair, bundle ...node.PeerPair) {
+	step := func(what string, authority peer.Pair, bundle ...peer.Pair) {
 		t.Helper()
 		for i, m := range c.Members {
 			issue[i](authority, bundle...)

@@ -9,7 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"sluice/authapi"
+	"sluice/authapi/cluster"
+	"sluice/node/config"
 	"sluice/node/privilege"
 	"sluice/node/secret"
 )
@@ -18,10 +19,10 @@ import (
 type reloads struct {
 	one sync.Mutex // held by a reload: one at a time
 
-	mu      sync.Mutex // guards what follows
-	running Config     // as given, with what was taken over since
-	taken   time.Time  // when a configuration was last taken over
-	problem error      // why the last one was not; nil if it was
+	mu      sync.Mutex    // guards what follows
+	running config.Config // as given, with what was taken over since
+	taken   time.Time     // when a configuration was last taken over
+	problem error         // why the last one was not; nil if it was
 	// certificates has the listeners' certificates by their sections. Peers ask for the node's health while these are opened.
 	certificates map[string]*secret.Certificates
 }
@@ -33,7 +34,7 @@ func (r *reloads) now() (taken time.Time, problem error) {
 }
 
 // config returns the node's configuration with what reloads have changed.
-func (r *reloads) config() Config {
+func (r *reloads) config() config.Config {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.running
@@ -42,7 +43,7 @@ func (r *reloads) config() Config {
 // Reload reads the configuration again and applies what can change while the node runs: the log level (see WithLogLevel), the
 // access log, the sign-in providers, the webhooks, the operators' tokens, upstream_headers and the keys for secrets at rest. It
 // applies all of them or none. An error is logged, and health and metrics show it until a reload succeeds.
-func (n *Node) Reload(load func() (Config, error)) error {
+func (n *Node) Reload(load func() (config.Config, error)) error {
 	r := &n.reloads
 	r.one.Lock()
 	defer r.one.Unlock()
@@ -77,7 +78,7 @@ func (n *Node) Reload(load func() (Config, error)) error {
 }
 
 // awaitingStart returns the settings that would change if the node started with next. It leaves out what the live settings override.
-func (n *Node) awaitingStart(running, next Config) []string {
+func (n *Node) awaitingStart(running, next config.Config) []string {
 	newest := n.settings.Newest()
 	now, nowErr := running.WithStored(newest)
 	then, thenErr := next.WithStored(newest)
@@ -88,7 +89,7 @@ func (n *Node) awaitingStart(running, next Config) []string {
 }
 
 // takeOver applies a loaded configuration. Steps that can fail come first. If the last of them fails, the keys are restored.
-func (n *Node) takeOver(next Config) error {
+func (n *Node) takeOver(next config.Config) error {
 	n.settings.CheckReload(next)
 	var err error
 	var tokens []privilege.Token
@@ -149,11 +150,11 @@ func (n *Node) failingCertificates() (settings []string) {
 }
 
 // checkConfiguration reports whether the node would start again with the files that it has.
-func (n *Node) checkConfiguration() authapi.HealthCheck {
-	c := authapi.HealthCheck{Name: "configuration"}
+func (n *Node) checkConfiguration() cluster.HealthCheck {
+	c := cluster.HealthCheck{Name: "configuration"}
 	_, problem := n.reloads.now()
 	failing := n.failingCertificates()
-	var wrong *ConfigError
+	var wrong *config.ConfigError
 	switch { // strangers read it too: no paths, no values
 	case len(failing) > 0:
 		c.Degraded = strings.Join(failing, ", ") + " cannot be reloaded, so the node would not start again: `sluice config check` says why"
@@ -167,7 +168,7 @@ func (n *Node) checkConfiguration() authapi.HealthCheck {
 
 // ReloadTokens reads the admin listener's tokens from next and its files. On an error the previous tokens stay valid. The error
 // never contains a token.
-func (n *Node) ReloadTokens(next Config) error {
+func (n *Node) ReloadTokens(next config.Config) error {
 	if n.admin == nil {
 		return nil
 	}
@@ -192,11 +193,11 @@ func (n *Node) ReloadCertificate() error {
 
 // ReloadSecretsKeys reads the keys for secrets at rest from next and its files. They must include the key in use and decrypt
 // everything that this node needs. Otherwise it returns an error and keeps the previous keys.
-func (n *Node) ReloadSecretsKeys(next Config) error {
+func (n *Node) ReloadSecretsKeys(next config.Config) error {
 	_, err := n.rotation.Reload(next)
 	return err
 }
 
 // ReloadOAuth applies the providers and redirect targets of next, which must be valid. It reads their secret files again.
 // Redirect targets from the live settings stay in force. Sign-ins in progress continue. On an error nothing changes.
-func (n *Node) ReloadOAuth(next Config) error { return n.settings.ReloadOAuth(next) }
+func (n *Node) ReloadOAuth(next config.Config) error { return n.settings.ReloadOAuth(next) }

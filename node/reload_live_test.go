@@ -4,7 +4,9 @@ import (
 	"regexp"
 	"testing"
 
-	"sluice/node"
+	"sluice/node/adminapi"
+	"sluice/node/config"
+	"sluice/node/config/routes"
 	"sluice/node/nodetest"
 )
 
@@ -13,11 +15,11 @@ func TestReload_PromisesOnlyWhatTheNextStartChanges(t *testing.T) {
 	c := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Admin))
 	m := c.Members[0]
 	text := "routes = []\n[limits.api_key]\nlimit = 7\n"
-	nodetest.Exchange(t, "PUT", nodetest.AdminURL(m)+"/settings", "", node.SettingsPut{Text: &text, ExpectedVersion: new(uint64)}, nil, 200)
+	nodetest.Exchange(t, "PUT", nodetest.AdminURL(m)+"/settings", "", adminapi.SettingsPut{Text: &text, ExpectedVersion: new(uint64)}, nil, 200)
 	next := m.Config
 	next.Limits.APIKey.Limit, next.Limits.User.Limit = 8, 9
-	next.Routes = []node.RouteConfig{{Name: "app", Path: "/app", Rules: []node.RouteRuleConfig{{Methods: []string{"GET"}}}}}
-	if err := m.Node.Reload(func() (node.Config, error) { return next, nil }); err != nil {
+	next.Routes = []routes.Entry{{Name: "app", Path: "/app", Rules: []routes.Rule{{Methods: []string{"GET"}}}}}
+	if err := m.Node.Reload(func() (config.Config, error) { return next, nil }); err != nil {
 		t.Fatal(err)
 	}
 	got := regexp.MustCompile(`at the next start".* settings=(.*)`).FindStringSubmatch(c.Log())

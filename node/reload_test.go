@@ -7,9 +7,11 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/authapi"
-	"sluice/node"
+	"sluice/authapi/cluster"
+	"sluice/node/config"
 	"sluice/node/nodetest"
+	"sluice/node/secret"
+	"sluice/node/tomlfile"
 )
 
 // A reload takes over everything or nothing, and whoever asks the node is told when one has failed.
@@ -17,11 +19,11 @@ func TestReload_AllOrNothing(t *testing.T) {
 	t.Parallel()
 	c := nodetest.New(t, 1, nodetest.WithConfig(nodetest.Generous))
 	m := c.Members[0]
-	first, second := node.Secret(node.NewSecret()), node.Secret(node.NewSecret())
+	first, second := secret.Secret(secret.New()), secret.Secret(secret.New())
 	m.Config.Admin.Token = first
 	c.Start(0)
 	c.WaitReady()
-	status := func(token node.Secret) int {
+	status := func(token secret.Secret) int {
 		t.Helper()
 		code, _, _ := nodetest.Send(t, "GET", nodetest.AdminURL(m)+"/cluster", string(token), nil)
 		return code
@@ -29,7 +31,7 @@ func TestReload_AllOrNothing(t *testing.T) {
 	state := func(successful float64, degraded string) {
 		t.Helper()
 		checks := m.Node.Health()
-		i := slices.IndexFunc(checks, func(check authapi.HealthCheck) bool { return check.Name == "configuration" })
+		i := slices.IndexFunc(checks, func(check cluster.HealthCheck) bool { return check.Name == "configuration" })
 		if got := nodetest.Metric(t, m.Node, "sluice_config_last_reload_successful{}"); got != successful || i < 0 || !strings.Contains(checks[i].Degraded, degraded) || (checks[i].Degraded == "") != (degraded == "") {
 			t.Errorf("successful: %v, want %v; checks %+v, want %q", got, successful, checks, degraded)
 		}
@@ -37,17 +39,17 @@ func TestReload_AllOrNothing(t *testing.T) {
 	state(1, "")
 
 	next := m.Config
-	next.Admin.Token, next.Secrets.Key = second, node.Secret(node.NewSecret()) // without the one in use
+	next.Admin.Token, next.Secrets.Key = second, secret.Secret(secret.New()) // without the one in use
 	next.OAuth.GitHub.ClientID, next.OAuth.GitHub.ClientSecret = "late", "secret-of-a-client"
-	reload := func(next node.Config, err error) error {
-		return m.Node.Reload(func() (node.Config, error) { return next, err })
+	reload := func(next config.Config, err error) error {
+		return m.Node.Reload(func() (config.Config, error) { return next, err })
 	}
 	if err := reload(next, nil); err == nil || status(first) != 200 || status(second) != 401 {
 		t.Errorf("reload without the key in use: %v, tokens %d and %d", err, status(first), status(second))
 	}
 	state(0, "log says why")
-	wrong := &node.ConfigError{Mistakes: []node.Mistake{{Source: "/etc/sluice/node.toml", Key: "http", Message: "is wrong"}}}
-	if err := reload(node.Config{}, fmt.Errorf("load: %w", wrong)); !errors.Is(err, error(wrong)) {
+	wrong := &config.ConfigError{Mistakes: []tomlfile.Problem{{Source: "/etc/sluice/node.toml", Key: "http", Message: "is wrong"}}}
+	if err := reload(config.Config{}, fmt.Errorf("load: %w", wrong)); !errors.Is(err, error(wrong)) {
 		t.Errorf("reload of a wrong configuration: %v", err)
 	}
 	state(0, "would not start again with its current files")

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"sluice/node"
+	"sluice/node/config"
+	"sluice/node/consensus"
 	"sluice/node/nodetest"
 )
 
@@ -20,13 +22,13 @@ const (
 )
 
 // startOnFullVolume starts a node whose volume has room bytes above the reserve. The files in dir take from that room.
-func startOnFullVolume(t *testing.T, dir string, room int64, change func(*node.Config)) *nodetest.Member {
+func startOnFullVolume(t *testing.T, dir string, room int64, change func(*config.Config)) *nodetest.Member {
 	t.Helper()
-	space := node.WithDiskSpace(func(string) (node.DiskSpace, error) {
-		return node.DiskSpace{Free: reserve + room - bytesIn(dir), Size: nodetest.GiB, Inodes: -1}, nil
+	space := node.WithDiskSpace(func(string) (consensus.DiskSpace, error) {
+		return consensus.DiskSpace{Free: reserve + room - bytesIn(dir), Size: nodetest.GiB, Inodes: -1}, nil
 	})
 	options := nodetest.WithOptions(func(int) []node.Option { return []node.Option{space} })
-	return nodetest.Start(t, 1, options, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	return nodetest.Start(t, 1, options, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		cfg.Storage.LowFreeBytes, cfg.Storage.CriticalFreeBytes = lowFree, lowFree/2
 		change(cfg)
@@ -62,7 +64,7 @@ func TestReserve_SurvivesAFloodOfTheAccessLog(t *testing.T) {
 	const room, flood = 64 << 10, 2000 // the flood's lines would take more than all free space
 	dir := t.TempDir()
 	path := filepath.Join(dir, "access.log")
-	m := startOnFullVolume(t, dir, room, func(cfg *node.Config) { cfg.AccessLog.Path = path })
+	m := startOnFullVolume(t, dir, room, func(cfg *config.Config) { cfg.AccessLog.Path = path })
 	keys, verify := nodetest.PublicURL(m)+"/api/v1/api-keys", nodetest.PublicURL(m)+"/api/v1/auth/verify"
 	anna := nodetest.SignUpSeller(t, m, "anna")
 	var key struct{ ID, Key string }
@@ -104,7 +106,7 @@ func TestReserve_SurvivesAFloodOfTheAccessLog(t *testing.T) {
 func TestReserve_FailsAScheduledBackup(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	m := startOnFullVolume(t, dir, 100, func(cfg *node.Config) { cfg.Backup.Dir = dir })
+	m := startOnFullVolume(t, dir, 100, func(cfg *config.Config) { cfg.Backup.Dir = dir })
 	waitForOutage(t, m, "backup_failing")
 	if got := bytesIn(dir); got > 100 {
 		t.Errorf("the failed backup has left %d bytes", got)

@@ -5,8 +5,9 @@ import (
 	"testing"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/adminapi"
 	"sluice/node/nodetest"
+	"sluice/node/secret"
 )
 
 // The stored keyring still holds the key from the old cluster secret, because an operator has installed a key and never used it.
@@ -14,9 +15,9 @@ func TestClusterSecret_GossipDropsTheDerivedKey(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Admin))
 	m := c.Members[0]
-	installed := nodetest.Rekey(t, m, "install", node.KeyringInstall{})
+	installed := nodetest.Rekey(t, m, "install", adminapi.KeyringInstall{})
 	c.Stop(0)
-	m.Config.Secrets.Cluster, m.Config.Secrets.PreviousCluster = node.Secret(node.NewSecret()), m.Config.Secrets.Cluster
+	m.Config.Secrets.Cluster, m.Config.Secrets.PreviousCluster = secret.Secret(secret.New()), m.Config.Secrets.Cluster
 	c.Start(0)
 	nodetest.WaitFor(t, "gossip to use only the installed key "+installed.Key, func() error {
 		s, err := nodetest.Keyring(m)
@@ -36,7 +37,7 @@ func TestClusterSecret_ReplacedWhileAllAreDown_Long(t *testing.T) {
 	for i := range c.Members {
 		c.Stop(i)
 	}
-	secret := node.Secret(node.NewSecret())
+	secret := secret.Secret(secret.New())
 	for i, m := range c.Members {
 		m.Config.Secrets.Cluster = secret
 		c.Start(i)

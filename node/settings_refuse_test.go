@@ -24,7 +24,8 @@ import (
 
 	"sluice/authapi/gubernatorpb"
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/adminapi"
+	"sluice/node/config"
 	"sluice/node/config/routes"
 	"sluice/node/datadir"
 	"sluice/node/nodetest"
@@ -84,7 +85,7 @@ func (r *reseller) apply(m *nodetest.Member, text string) {
 	if m.Config.SettingsFile != "" {
 		r.replaceFile("settings.toml", text)
 	} else {
-		nodetest.Exchange(r.t, http.MethodPut, nodetest.AdminURL(m)+"/settings", "", node.SettingsPut{Text: &text, ExpectedVersion: &r.version}, nil, http.StatusOK)
+		nodetest.Exchange(r.t, http.MethodPut, nodetest.AdminURL(m)+"/settings", "", adminapi.SettingsPut{Text: &text, ExpectedVersion: &r.version}, nil, http.StatusOK)
 	}
 	r.version++
 	nodetest.WaitFor(r.t, "the settings", func() error {
@@ -103,7 +104,7 @@ func startReseller(t *testing.T, nodes int, onFailure string, fromFile bool) *re
 	r.writeAuthority("live.crt")
 	r.replaceFile("headers", "Authorization: Bearer the-seller's\n")
 	r.replaceFile("settings.toml", "")
-	r.Cluster = nodetest.Start(t, nodes, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	r.Cluster = nodetest.Start(t, nodes, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		withGRPC(i, cfg)
 		nodetest.Admin(i, cfg)
 		nodetest.Generous(i, cfg)
@@ -217,14 +218,14 @@ func (r *reseller) wantRefusing(m *nodetest.Member, cause string) {
 	if took := time.Since(began); r.reached.Load() != before || took > time.Duration(len(got))*time.Second+nodetest.Stall {
 		t.Errorf("%d requests have reached the provider, and the refusals took %s", r.reached.Load()-before, took)
 	}
-	var shown node.Settings
+	var shown adminapi.Settings
 	nodetest.Exchange(t, "GET", nodetest.AdminURL(m)+"/settings", "", nil, &shown, http.StatusOK)
 	if !strings.Contains(shown.Problem, cause) || shown.InForce != shown.Text {
 		t.Errorf("the problem is %q, want %q; and the text to correct is\n%s", shown.Problem, cause, shown.InForce)
 	}
 }
 
-func (r *reseller) restart(change func(*node.Config)) {
+func (r *reseller) restart(change func(*config.Config)) {
 	for i, m := range r.Members {
 		r.Stop(i)
 		change(&m.Config)
@@ -248,15 +249,15 @@ func (r *reseller) breakAndCorrect() {
 		}
 	}
 	r.remove("live.crt")
-	r.restart(func(*node.Config) {})
+	r.restart(func(*config.Config) {})
 	each("live.crt", func() { r.writeAuthority("live.crt") })
 
 	moved := r.provider.URL + "/moved"
-	r.restart(func(cfg *node.Config) { cfg.Routes[0].Upstream, cfg.Routes[1].Upstream = moved, moved })
+	r.restart(func(cfg *config.Config) { cfg.Routes[0].Upstream, cfg.Routes[1].Upstream = moved, moved })
 	each("upstream_headers", func() { r.apply(r.Members[0], r.settings(moved, "live.crt")) })
 
 	r.remove("live.crt")
-	r.restart(func(*node.Config) {})
+	r.restart(func(*config.Config) {})
 	each("live.crt", func() { r.apply(r.Members[0], r.settings(moved, "own.crt")) })
 }
 
@@ -314,11 +315,11 @@ func TestSettings_CorrectionIsComparedWithTheNewest(t *testing.T) {
 	t.Parallel()
 	r := startReseller(t, 1, "refuse", false)
 	r.remove("live.crt")
-	r.restart(func(*node.Config) {})
+	r.restart(func(*config.Config) {})
 	r.wantRefusing(r.Members[0], "live.crt")
-	var plan node.SettingsPlan
+	var plan adminapi.SettingsPlan
 	nodetest.Exchange(t, "POST", nodetest.AdminURL(r.Members[0])+"/settings/check", "",
-		node.SettingsCheck{Text: new(r.settings(r.provider.URL, "own.crt"))}, &plan, http.StatusOK)
+		adminapi.SettingsCheck{Text: new(r.settings(r.provider.URL, "own.crt"))}, &plan, http.StatusOK)
 	if len(plan.Changes) != 1 || plan.Changes[0].Key != "routes.admin.upstream_ca_file" {
 		t.Errorf("the changes are %v", plan.Changes)
 	}
@@ -330,7 +331,7 @@ func TestSettings_NoOlderOnesWhileTheStateIsRebuilt_Long(t *testing.T) {
 	t.Parallel()
 	application := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer application.Close()
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Admin(i, cfg)
 		cfg.Routes = []routes.Entry{{Path: "/free", Upstream: application.URL, Rules: []routes.Rule{{Methods: []string{"*"}, Anonymous: true}}}}
 		cfg.Routes[0].Fill(routes.Key(0), tomlfile.NewOrigins(""))
@@ -354,7 +355,7 @@ func TestSettings_NoOlderOnesWhileTheStateIsRebuilt_Long(t *testing.T) {
 	c.WaitReady()
 	nodetest.Exchange(t, "GET", nodetest.PublicURL(m)+"/free", "", nil, nil, http.StatusOK)
 	closed := fmt.Sprintf(`routes = [{ path = "/free", upstream = %q, rules = [{ methods = ["*"] }] }]`, application.URL)
-	nodetest.Exchange(t, http.MethodPut, nodetest.AdminURL(m)+"/settings", "", node.SettingsPut{Text: &closed, ExpectedVersion: new(uint64)}, nil, http.StatusOK)
+	nodetest.Exchange(t, http.MethodPut, nodetest.AdminURL(m)+"/settings", "", adminapi.SettingsPut{Text: &closed, ExpectedVersion: new(uint64)}, nil, http.StatusOK)
 	for i := range c.Members {
 		c.Stop(i)
 	}

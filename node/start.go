@@ -17,6 +17,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/account/hashworker"
 	"sluice/authapi/account/password"
+	"sluice/authapi/cluster"
 	"sluice/authapi/grpcapi"
 	"sluice/authapi/usage/meter"
 	"sluice/node/accesslog"
@@ -25,6 +26,7 @@ import (
 	"sluice/node/admin/diagnosis"
 	"sluice/node/backup"
 	"sluice/node/clustertime"
+	"sluice/node/config"
 	"sluice/node/consensus"
 	"sluice/node/contents"
 	"sluice/node/datadir"
@@ -73,7 +75,7 @@ import (
 
 // Node is one running node. All methods are safe for concurrent use.
 type Node struct {
-	cfg     Config
+	cfg     config.Config
 	opts    options
 	log     *slog.Logger
 	recent  logging.Recent // the last lines of the log
@@ -86,7 +88,7 @@ type Node struct {
 	time       *clustertime.Clock
 	limits     *limits.Limits
 	keys       secret.ClusterKeys
-	sealer     *Sealer
+	sealer     *secret.Sealer
 	data       *datadir.Dir
 	network    *peer.Network
 	heir       *departure.Heir
@@ -162,7 +164,7 @@ var errClosed = errors.New("node closed")
 // wait for other nodes: see Ready. Run and Done report later failures.
 //
 // ctx applies only to Open itself. On an error everything is released.
-func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) {
+func Open(ctx context.Context, cfg config.Config, opts ...Option) (_ *Node, err error) {
 	o := options{version: "dev", level: state.Level, clock: time.Now, space: consensus.ReadDiskSpace, resolver: net.DefaultResolver}
 	for _, opt := range opts {
 		opt(&o)
@@ -267,7 +269,7 @@ func (n *Node) openStores() error {
 		n.log.Warn("the data directory keeps its mode", "component", "storage", "error", err)
 	}
 	n.network, err = peer.New(peer.Config{
-		Self: PeerIdentity{NodeID: n.data.NodeID, Cluster: n.cfg.Cluster}, Keys: n.keys, Settings: n.cfg.Peer, Clocks: n.clocks,
+		Self: secret.PeerIdentity{NodeID: n.data.NodeID, Cluster: n.cfg.Cluster}, Keys: n.keys, Settings: n.cfg.Peer, Clocks: n.clocks,
 		Resolver: n.opts.resolver, ClusterID: n.clusterID, OtherCluster: n.otherCluster, Log: n.log.With("component", "peer"),
 	})
 	if err != nil {
@@ -636,7 +638,7 @@ func (n *Node) LeaderID() string { return n.replica.LeaderID() }
 func (n *Node) SettingsVersion() uint64 { return n.settings.Version() }
 
 // Cluster returns the interface through which the public API uses the node.
-func (n *Node) Cluster() authapi.Cluster { return n.cluster }
+func (n *Node) Cluster() cluster.Cluster { return n.cluster }
 
 // State returns this node's view of the replicated state.
 func (n *Node) State() *raftfsm.View { return n.fsm.View() }

@@ -6,8 +6,9 @@ import (
 	"time"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
+	"sluice/node/tomlfile"
 )
 
 // held is how long a request waits for the start at most.
@@ -79,9 +80,9 @@ func TestStart_SoleVoterLeadsAtOnce(t *testing.T) {
 	t.Parallel()
 	const timeout = 30 * time.Second
 	began := time.Now()
-	c := nodetest.Start(t, 1, nodetest.WithConfig(func(_ int, cfg *node.Config) {
-		cfg.Raft.HeartbeatTimeout, cfg.Raft.ElectionTimeout = node.Duration(timeout), node.Duration(timeout)
-		cfg.Limits.Lease = node.Duration(2 * timeout)
+	c := nodetest.Start(t, 1, nodetest.WithConfig(func(_ int, cfg *config.Config) {
+		cfg.Raft.HeartbeatTimeout, cfg.Raft.ElectionTimeout = tomlfile.Duration(timeout), tomlfile.Duration(timeout)
+		cfg.Limits.Lease = tomlfile.Duration(2 * timeout)
 	}))
 	c.Stop(0)
 	nodetest.MustRegister(t, c.Start(0), "anna")

@@ -16,8 +16,9 @@ import (
 	"time"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
+	"sluice/node/secret"
 )
 
 var strangersBytes = flag.Int64("strangers.bytes", 32<<20, "how many random bytes TestStrangers_RandomBytes_Long sends to each port between nodes")
@@ -37,7 +38,7 @@ func sumOf(e nodetest.Metrics, name string) (sum float64) {
 func TestStrangers_RandomBytes_Long(t *testing.T) {
 	longtest.Skip(t)
 	const limit = 60
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Monthly(i, cfg)
 		cfg.Limits.Anonymous.Limit = limit
 	}))
@@ -211,11 +212,11 @@ func TestStrangers_NodesOfOthers(t *testing.T) {
 	before := here.AppliedIndex()
 	for _, tt := range []struct {
 		what   string
-		change func(*node.Config)
+		change func(*config.Config)
 		reason string
 	}{
-		{"another secret", func(cfg *node.Config) { cfg.Secrets.Cluster = node.Secret(node.NewSecret()) }, "secret"},
-		{"another cluster", func(cfg *node.Config) { cfg.Cluster = "green" }, "cluster"},
+		{"another secret", func(cfg *config.Config) { cfg.Secrets.Cluster = secret.Secret(secret.New()) }, "secret"},
+		{"another cluster", func(cfg *config.Config) { cfg.Cluster = "green" }, "cluster"},
 	} {
 		i := c.Add()
 		tt.change(&c.Members[i].Config)

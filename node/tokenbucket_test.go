@@ -7,14 +7,15 @@ import (
 	"testing"
 	"time"
 
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
+	"sluice/node/tomlfile"
 )
 
 // tokenBucket gives anonymous clients 10 requests a second and 50 at once. So the bucket holds all that accrues during a stall.
-func tokenBucket(_ int, cfg *node.Config) {
+func tokenBucket(_ int, cfg *config.Config) {
 	cfg.TrustedProxies = []string{"127.0.0.0/8"}
-	cfg.Limits.Anonymous = node.RuleConfig{Limit: 10, Window: node.Duration(time.Second), Algorithm: "token_bucket", Burst: 50}
+	cfg.Limits.Anonymous = config.RuleConfig{Limit: 10, Window: tomlfile.Duration(time.Second), Algorithm: "token_bucket", Burst: 50}
 }
 
 // A client asks all three nodes for more than its token bucket has: what passes is burst + rate · t, never more, and of

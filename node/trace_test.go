@@ -13,8 +13,10 @@ import (
 	"testing"
 	"time"
 
-	"sluice/node"
+	"sluice/node/config"
+	"sluice/node/config/routes"
 	"sluice/node/nodetest"
+	"sluice/node/tomlfile"
 	"sluice/node/tracing/tracingtest"
 )
 
@@ -36,15 +38,15 @@ func TestTracing_OverNodes(t *testing.T) {
 	if err := os.WriteFile(headers, []byte("# of the collector\nX-Team: the-collectors-key\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Admin(i, cfg)
 		cfg.TrustedProxies = []string{"127.0.0.0/8"}
 		cfg.Tracing.Endpoint, cfg.Tracing.HeadersFile, cfg.Tracing.SampleOneIn = collector.URL, headers, 0
-		const long = node.Duration(nodetest.Timeout)
-		cfg.Routes = []node.RouteConfig{{
+		const long = tomlfile.Duration(nodetest.Timeout)
+		cfg.Routes = []routes.Entry{{
 			Name: "orders", Path: "/orders", Upstream: upstream.URL, ConnectTimeout: long, Timeout: long,
-			IdleTimeout: long, EjectTime: node.Duration(time.Second), WebSocketIdle: node.Duration(time.Second),
-			MaxBodyBytes: 1 << 10, MaxRequests: 10, MaxFails: 1, MaxWebSockets: 1, Rules: []node.RouteRuleConfig{{Methods: []string{"*"}, Anonymous: true, Cost: 1}},
+			IdleTimeout: long, EjectTime: tomlfile.Duration(time.Second), WebSocketIdle: tomlfile.Duration(time.Second),
+			MaxBodyBytes: 1 << 10, MaxRequests: 10, MaxFails: 1, MaxWebSockets: 1, Rules: []routes.Rule{{Methods: []string{"*"}, Anonymous: true, Cost: 1}},
 		}}
 	}))
 	follower := c.Members[c.Followers()[0]].Node
@@ -150,7 +152,7 @@ func port(address string) string { return address[strings.LastIndexByte(address,
 func TestTracing_StrangersBeginAnew(t *testing.T) {
 	t.Parallel()
 	collector := tracingtest.Start(t)
-	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		cfg.Tracing.Endpoint, cfg.Tracing.SampleOneIn = collector.URL, 1
 	}))
 	req, err := http.NewRequest("GET", "http://"+c.Members[0].Node.HTTPAddr().String()+"/api/v1/health", nil)

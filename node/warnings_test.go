@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/node"
 	"sluice/node/config"
 	"sluice/node/nodetest"
 )
@@ -15,7 +14,7 @@ func TestStatus_WarnsOfRefusedChecksAtAnotherNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := nodetest.Start(t, 2, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 2, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Admin(i, cfg)
 		cfg.Routes, cfg.TrustedProxies = routed.Routes, nil
 	}))

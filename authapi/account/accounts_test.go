@@ -331,7 +331,7 @@ func TestSignInGuard(t *testing.T) {
 		t.Errorf("the guard shows in the headers: %v", a.Header)
 	}
 	// Nor do sign-ins that the cluster could not take: an outage keeps nobody out after its end.
-	e.Cluster.SetOnPropose(func(state.Command) (bool, error) { return false, authapi.ErrUnavailable })
+	e.Cluster.SetOnPropose(func(state.Command) (bool, error) { return false, state.ErrUnavailable })
 	for range 15 {
 		e.Want(try(p.Name, apitest.GoodPassword, "192.0.2.2"), 503, "cluster_unavailable")
 	}
@@ -395,7 +395,7 @@ func TestWrites_UnknownOutcomeHappensOnce(t *testing.T) {
 			return false, nil
 		}
 		tries++
-		return tries == 2, map[int]error{1: authapi.ErrUnknown, 2: authapi.ErrUnknown}[tries]
+		return tries == 2, map[int]error{1: state.ErrUnknown, 2: state.ErrUnknown}[tries]
 	})
 	a := e.Send("POST", "/api/v1/organizations", p.Token, object{"name": "Once"})
 	e.Want(a, 201, "")
@@ -404,7 +404,7 @@ func TestWrites_UnknownOutcomeHappensOnce(t *testing.T) {
 		t.Errorf("%d organizations, want the personal one and one more", len(list))
 	}
 	// What is known not to have happened is a 503 at once.
-	e.Cluster.SetUnavailable(authapi.ErrUnavailable)
+	e.Cluster.SetUnavailable(state.ErrUnavailable)
 	a = e.Send("POST", "/api/v1/organizations", p.Token, object{"name": "Never"})
 	e.Want(a, 503, "cluster_unavailable")
 	// Reads go on from what the node knows.

@@ -14,6 +14,7 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/credential"
+	"sluice/authapi/policy/route"
 	"sluice/raftfsm/state"
 )
 
@@ -236,7 +237,7 @@ func TestLocked_PassesNowhere(t *testing.T) {
 	t.Parallel()
 	upstream := apitest.RawUpstream(t, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
 	e := startMailer(t, requireVerified, func(c *authapi.Config) {
-		c.Routes = []authapi.Route{{Name: "notes", PathPrefix: "/notes", Upstream: upstream, Rules: []authapi.RouteRule{{Methods: []string{"*"}}}}}
+		c.Routes = []route.Route{{Name: "notes", PathPrefix: "/notes", Upstream: upstream, Rules: []route.RouteRule{{Methods: []string{"*"}}}}}
 	})
 	seller, p := e.registerVerified(), e.Register()
 	team := e.Team(seller)

@@ -11,8 +11,11 @@ import (
 	"github.com/pquerna/otp/totp"
 
 	"sluice/authapi"
+	"sluice/authapi/account"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest"
+	"sluice/authapi/credential"
+	"sluice/authapi/operator"
 	"sluice/raftfsm/state"
 )
 
@@ -128,7 +131,7 @@ func TestFactor_RFC6238(t *testing.T) {
 	for at, value := range map[int64]string{
 		59: "94287082", 1111111109: "07081804", 1111111111: "14050471", 1234567890: "89005924", 2000000000: "69279037", 20000000000: "65353130",
 	} {
-		var sealer authapi.Sealer
+		var sealer credential.Sealer
 		e := apitest.StartAccounts(t, func(c *authapi.Config) {
 			sealer, c.Clock = c.Sealer, func() time.Time { return time.Unix(at, 0) }
 		})
@@ -236,8 +239,8 @@ func TestFactor_ResetsDoNotSkipIt(t *testing.T) {
 	e := apitest.StartAccounts(t, nil)
 	p := e.Register()
 	d := enrol(e, p.Token)
-	oneTime := func(cleanup authapi.Cleanup) string {
-		made, err := e.Server.ResetPassword(t.Context(), authapi.Operator{}, p.Name, cleanup)
+	oneTime := func(cleanup account.Cleanup) string {
+		made, err := e.Server.ResetPassword(t.Context(), operator.Operator{}, p.Name, cleanup)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -254,8 +257,8 @@ func TestFactor_ResetsDoNotSkipIt(t *testing.T) {
 		e.Want(try(nextPassword, d.code(0)), 200, "")
 	}
 	signIn(resetCode(e, p))
-	signIn(oneTime(authapi.Cleanup{}))
-	e.Want(useCode(e, p.Name, oneTime(authapi.Cleanup{SecondFactor: true}), nextPassword), 200, "")
+	signIn(oneTime(account.Cleanup{}))
+	e.Want(useCode(e, p.Name, oneTime(account.Cleanup{SecondFactor: true}), nextPassword), 200, "")
 }
 
 func TestFactor_ARepeatedRegistrationDoesNotSkipIt(t *testing.T) {
@@ -319,7 +322,7 @@ func TestFactor_SurvivesANewKeyAtRest(t *testing.T) {
 	}
 	p := e.Register()
 	d := enrol(e, p.Token)
-	if err := e.Server.RotateSecretsKey(t.Context(), authapi.Operator{}, "new", sealer.AddKey()); err != nil {
+	if err := e.Server.RotateSecretsKey(t.Context(), operator.Operator{}, "new", sealer.AddKey()); err != nil {
 		t.Fatal(err)
 	}
 	for range 10 {
@@ -343,9 +346,9 @@ func TestNoPasswords(t *testing.T) {
 		x.Want(x.Send("POST", "/api/v1/auth/"+call, token, object{}), 403, "passwords_disabled")
 	}
 	x.Want(x.Send("DELETE", "/api/v1/auth/identities/google", token, nil), 409, "last_sign_in")
-	created, create := x.Server.CreateUser(t.Context(), authapi.Operator{}, "bob", "bob@example.com")
-	_, reset := x.Server.IssueResetCode(t.Context(), authapi.Operator{}, "ada")
-	replaced, set := x.Server.SetOneTimePassword(t.Context(), authapi.Operator{}, "bob")
+	created, create := x.Server.CreateUser(t.Context(), operator.Operator{}, "bob", "bob@example.com")
+	_, reset := x.Server.IssueResetCode(t.Context(), operator.Operator{}, "ada")
+	replaced, set := x.Server.SetOneTimePassword(t.Context(), operator.Operator{}, "bob")
 	if create != nil || set != nil || reset == nil {
 		t.Errorf("create: %v, set a password: %v, reset code: %v; want only the reset code to be refused", create, set, reset)
 	}
@@ -353,7 +356,7 @@ func TestNoPasswords(t *testing.T) {
 		t.Errorf("an operator got the passwords %q and %q, want none because they cannot work", created.Password, replaced.Password)
 	}
 	enrol(x.API, token)
-	if made, err := x.Server.ResetPassword(t.Context(), authapi.Operator{}, "ada", authapi.Cleanup{SecondFactor: true}); err != nil || made.Password != "" {
+	if made, err := x.Server.ResetPassword(t.Context(), operator.Operator{}, "ada", account.Cleanup{SecondFactor: true}); err != nil || made.Password != "" {
 		t.Errorf("remove the factor: %+v, %v", made, err)
 	}
 	x.Want(x.SignIn(x.Browser(), "google", ""), 200, "")

@@ -8,13 +8,14 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/credential"
 	"sluice/raftfsm/state"
 )
 
 // TestIdempotency_BackupOpensNoAnswer: the state and the key for secrets at rest together hold no key and no token.
 func TestIdempotency_BackupOpensNoAnswer(t *testing.T) {
 	t.Parallel()
-	var sealer authapi.Sealer
+	var sealer credential.Sealer
 	e := apitest.StartAccounts(t, func(cfg *authapi.Config) { sealer = cfg.Sealer })
 	p := e.Register()
 	reg := object{"username": "backed-up", "email": "backed-up@example.com", "password": apitest.GoodPassword}

@@ -12,6 +12,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/credential"
+	"sluice/authapi/operator"
 	"sluice/raftfsm/state"
 )
 
@@ -194,7 +195,7 @@ func TestIntrospect_CatchesUp(t *testing.T) {
 	}
 	e.Cluster.OnCatchUp = nil
 	e.Cluster.RemoveKey(record.ID)
-	e.Cluster.SetUnavailable(authapi.ErrUnavailable)
+	e.Cluster.SetUnavailable(state.ErrUnavailable)
 	a := e.Form("/oauth2/introspect", caller, "token="+k["key"].(string))
 	e.Want(a, 503, "cluster_unavailable")
 	if !strings.Contains(a.Body, `"error":"temporarily_unavailable"`) || a.Header.Get("Retry-After") == "" {
@@ -300,7 +301,7 @@ func TestDocuments_AreCached(t *testing.T) {
 		}
 	}
 	tag := e.Do("GET", "/.well-known/jwks.json", "").Header.Get("ETag")
-	if _, err := e.Server.RotateSigningKey(t.Context(), authapi.Operator{}); err != nil {
+	if _, err := e.Server.RotateSigningKey(t.Context(), operator.Operator{}); err != nil {
 		t.Fatal(err)
 	}
 	if n := e.Do("GET", "/.well-known/jwks.json", "", "If-None-Match", tag); n.Status != 200 {

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/idp"
 	"sluice/authapi/web"
@@ -49,7 +48,7 @@ func TestEmail_Unseen(t *testing.T) {
 		}
 		for _, email := range emails {
 			a := e.Send("POST", "/api/v1/auth/register", "", object{"username": "somebody", "email": email, "password": apitest.GoodPassword})
-			if p := a.Problem(t); a.Status != 422 || len(p.Errors) != 1 || p.Errors[0] != (authapi.FieldError{Field: "email", Detail: "must be an e-mail address"}) {
+			if p := a.Problem(t); a.Status != 422 || len(p.Errors) != 1 || p.Errors[0] != (web.FieldError{Field: "email", Detail: "must be an e-mail address"}) {
 				t.Errorf("%q: %d %s", email, a.Status, a.Body)
 			}
 		}

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"sluice/authapi"
+	"sluice/authapi/account/password"
 	"sluice/authapi/apitest"
 	"sluice/raftfsm/state"
 )
@@ -21,7 +22,7 @@ func TestLogin_FailuresTakeTheSameWork(t *testing.T) {
 	worker := new(apitest.CountingWorker)
 	e := apitest.StartAccounts(t, func(cfg *authapi.Config) {
 		cfg.HashWorker = worker
-		cfg.Auth.Argon2 = authapi.Argon2Config{MemoryKiB: 64, Iterations: 2, Parallelism: 1, Workers: 1}
+		cfg.Auth.Argon2 = password.Argon2Config{MemoryKiB: 64, Iterations: 2, Parallelism: 1, Workers: 1}
 	})
 	const argon = "$AAAAAAAAAAAAAAAAAAAAAA$AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE"
 	hashes := map[string]string{

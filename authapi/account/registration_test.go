@@ -6,6 +6,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/operator"
+	"sluice/authapi/web"
 )
 
 func closeRegistration(cfg *authapi.Config) { cfg.Auth.RegistrationClosed = true }
@@ -23,7 +25,7 @@ func TestRegistration_Closed(t *testing.T) {
 		t.Fatalf("users = %v, %v", users, err)
 	}
 
-	made, err := x.Server.CreateUser(t.Context(), authapi.Operator{Name: "olga"}, "Ada", "ada@example.com")
+	made, err := x.Server.CreateUser(t.Context(), operator.Operator{Name: "olga"}, "Ada", "ada@example.com")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,8 +52,8 @@ func TestCreateUser_Refusals(t *testing.T) {
 		{"a b", "new@example.com", "invalid_input"},
 		{"new", "", "invalid_input"},
 	} {
-		var problem *authapi.Problem
-		if _, err := e.Server.CreateUser(t.Context(), authapi.Operator{}, c.name, c.email); !errors.As(err, &problem) || problem.Code != c.code {
+		var problem *web.Problem
+		if _, err := e.Server.CreateUser(t.Context(), operator.Operator{}, c.name, c.email); !errors.As(err, &problem) || problem.Code != c.code {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}

@@ -7,16 +7,18 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/account/oauth"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/idp"
+	"sluice/authapi/policy"
 )
 
 // TestSignInLimit: with the default limits everybody in an office gets in, whatever its scripts do.
 func TestSignInLimit(t *testing.T) {
 	t.Parallel()
 	x := apitest.StartOAuth(t, func(c *authapi.Config) {
-		c.Limit = authapi.DefaultLimits()
-		c.OAuth.Providers[0] = authapi.OAuthProvider{Name: "google", ClientID: idp.ClientID, ClientSecret: idp.ClientSecret}
+		c.Limit = policy.DefaultLimits()
+		c.OAuth.Providers[0] = oauth.Provider{Name: "google", ClientID: idp.ClientID, ClientSecret: idp.ClientSecret}
 	})
 	var people []apitest.Person
 	for range 14 {

@@ -15,6 +15,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/idp"
+	"sluice/authapi/operator"
 )
 
 var strangerSeeds = flag.Uint64("stranger-seeds", 8, "how many games TestStranger_NeverReachesTheOwner plays")
@@ -128,7 +129,7 @@ func (g *game) signInWithProvider(p *player, query string) bool {
 }
 
 // holder returns the account that has an address, or the zero value.
-func (g *game) holder(address string) authapi.OperatorUser {
+func (g *game) holder(address string) operator.User {
 	user, _ := g.Server.FindUser(address)
 	return user
 }

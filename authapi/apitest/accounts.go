@@ -21,6 +21,7 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"sluice/authapi"
+	"sluice/authapi/account/password"
 	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/credential"
 	"sluice/authapi/internal/testhook"
@@ -31,7 +32,7 @@ import (
 const GoodPassword = "secure-password-123"
 
 // CheapArgon2 is the lowest cost of a password hash.
-var CheapArgon2 = authapi.Argon2Config{MemoryKiB: 8, Iterations: 1, Parallelism: 1, Workers: 2}
+var CheapArgon2 = password.Argon2Config{MemoryKiB: 8, Iterations: 1, Parallelism: 1, Workers: 2}
 
 // StartAccounts is [Start] with a cluster that has its secrets, cheap password hashes and generous limits.
 func StartAccounts(t *testing.T, change func(*authapi.Config)) *API {

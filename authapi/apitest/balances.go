@@ -17,12 +17,12 @@ import (
 )
 
 // Balance returns a policy for balances.
-func Balance(name string, by authapi.Dimension) authapi.Policy {
+func Balance(name string, by policy.Dimension) policy.Policy {
 	return PolicyBy(name, limiter.Rule{Algorithm: limiter.Balance}, by)
 }
 
 // Slots returns a policy for slots.
-func Slots(name string, limit int64, by ...authapi.Dimension) authapi.Policy {
+func Slots(name string, limit int64, by ...policy.Dimension) policy.Policy {
 	return PolicyBy(name, limiter.Rule{Algorithm: limiter.Slots, Limit: limit}, by...)
 }
 

@@ -12,17 +12,18 @@ import (
 	"github.com/coder/websocket"
 
 	"sluice/authapi"
+	"sluice/authapi/policy/route"
 )
 
 // StartGateway is [StartRealTime] with the route /api/v1/events to an upstream that runs handler.
-func StartGateway(t *testing.T, handler http.HandlerFunc, change func(*authapi.Config, *authapi.Route)) *API {
+func StartGateway(t *testing.T, handler http.HandlerFunc, change func(*authapi.Config, *route.Route)) *API {
 	t.Helper()
 	upstream := StartUpstream(t, handler)
 	return StartRealTime(t, func(c *authapi.Config) {
 		c.Limit.Anonymous, c.Limit.APIKey = Rule(1000), Rule(1000)
-		r := authapi.Route{
+		r := route.Route{
 			Name: "events", PathPrefix: "/api/v1/events", Upstream: upstream + "/base", Timeout: ServerTimeout, MaxBodyBytes: 64 << 20,
-			Rules: []authapi.RouteRule{
+			Rules: []route.RouteRule{
 				{Methods: []string{"GET"}, Scopes: []string{"events:read"}, Anonymous: true},
 				{Methods: []string{"POST", "PUT"}, Scopes: []string{"events:write"}, Cost: 5},
 			},
@@ -64,7 +65,7 @@ func CookieEcho(t *testing.T) string {
 
 // StartSocketGateway is [StartGateway] with an upstream that echoes WebSocket messages. The channel gets the headers of each
 // handshake.
-func StartSocketGateway(t *testing.T, change func(*authapi.Config, *authapi.Route)) (*API, chan http.Header) {
+func StartSocketGateway(t *testing.T, change func(*authapi.Config, *route.Route)) (*API, chan http.Header) {
 	t.Helper()
 	handshakes := make(chan http.Header, 16)
 	e := StartGateway(t, func(w http.ResponseWriter, r *http.Request) {
@@ -81,9 +82,9 @@ func StartSocketGateway(t *testing.T, change func(*authapi.Config, *authapi.Rout
 				return
 			}
 		}
-	}, func(c *authapi.Config, r *authapi.Route) {
+	}, func(c *authapi.Config, r *route.Route) {
 		r.WebSocket = true
-		r.Rules = []authapi.RouteRule{{Methods: []string{"GET"}, Scopes: []string{"events:read"}, Cost: 5}}
+		r.Rules = []route.RouteRule{{Methods: []string{"GET"}, Scopes: []string{"events:read"}, Cost: 5}}
 		if change != nil {
 			change(c, r)
 		}

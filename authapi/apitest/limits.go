@@ -11,6 +11,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest/authtest"
+	"sluice/authapi/cluster"
 	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/limiter/calendar"
@@ -44,22 +45,22 @@ func EveryAlgorithm(limit, seconds int64) map[string]limiter.Rule {
 }
 
 // PolicyBy returns a policy that counts by these dimensions.
-func PolicyBy(name string, r limiter.Rule, by ...authapi.Dimension) authapi.Policy {
-	return authapi.Policy{Name: name, Rule: r, By: by}
+func PolicyBy(name string, r limiter.Rule, by ...policy.Dimension) policy.Policy {
+	return policy.Policy{Name: name, Rule: r, By: by}
 }
 
 // ManyPolicies returns n policies by key that refuse nothing. Every third is a shadow policy.
-func ManyPolicies(n int) []authapi.Policy {
-	var out []authapi.Policy
+func ManyPolicies(n int) []policy.Policy {
+	var out []policy.Policy
 	for i := range n {
-		out = append(out, authapi.Policy{Name: fmt.Sprint("a", i), By: []authapi.Dimension{authapi.ByKey}, Rule: Rule(1e12), Shadow: i%3 == 2})
+		out = append(out, policy.Policy{Name: fmt.Sprint("a", i), By: []policy.Dimension{policy.ByKey}, Rule: Rule(1e12), Shadow: i%3 == 2})
 	}
 	return out
 }
 
 // LimitsWithoutLog returns the real limiter of one node below level 5. It closes when the test ends. Most tests want
 // [UseLog].
-func LimitsWithoutLog(tb testing.TB, clock authapi.Clock) *limiter.Limiter {
+func LimitsWithoutLog(tb testing.TB, clock cluster.Clock) *limiter.Limiter {
 	tb.Helper()
 	l, err := limiter.Open(limiter.Config{NodeID: "a", Incarnation: 1, Clock: clock})
 	if err != nil {
@@ -75,15 +76,15 @@ func LimitsWithoutLog(tb testing.TB, clock authapi.Clock) *limiter.Limiter {
 }
 
 // Decisions returns what a policy has decided on the server.
-func Decisions(t *testing.T, srv *authapi.Server, policy string) authapi.DecisionCount {
+func Decisions(t *testing.T, srv *authapi.Server, name string) policy.DecisionCount {
 	t.Helper()
 	for _, d := range srv.Decisions() {
-		if d.Policy == policy {
+		if d.Policy == name {
 			return d
 		}
 	}
-	t.Fatalf("no policy %q in %+v", policy, srv.Decisions())
-	return authapi.DecisionCount{}
+	t.Fatalf("no policy %q in %+v", name, srv.Decisions())
+	return policy.DecisionCount{}
 }
 
 // LimitHeaders are the headers of every response that a limit applies to.
@@ -148,7 +149,7 @@ func UseQuotas(tb testing.TB, c *authapi.Config) *authtest.Quotas {
 }
 
 // needsLog reports whether the settings have a quota, a balance or slots.
-func needsLog(c *authapi.LimitConfig) bool {
+func needsLog(c *policy.LimitConfig) bool {
 	rules := []limiter.Rule{c.Anonymous, c.APIKey, c.User, c.SignIn, c.Registration}
 	for _, r := range c.Plans {
 		rules = append(rules, r)
@@ -162,7 +163,7 @@ func needsLog(c *authapi.LimitConfig) bool {
 }
 
 // Limiter returns the server's limiter. It is not the fake in Limits if the server has a real one.
-func (e *API) Limiter() authapi.Limits { return e.limits }
+func (e *API) Limiter() policy.Limits { return e.limits }
 
 // Spent returns what an organization has been charged under a configured policy by organization, debts included.
 func (e *API) Spent(name string, r limiter.Rule, organization string) int64 {

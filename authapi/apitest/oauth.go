@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/account/oauth"
 	"sluice/authapi/apitest/authtest/idp"
 )
 
@@ -30,9 +31,9 @@ func StartOAuth(t *testing.T, change func(*authapi.Config), opts ...idp.Option) 
 	x.IDP = idp.Start(t, func() time.Time { return x.Clock.Now() }, opts...)
 	x.API = StartAccounts(t, func(cfg *authapi.Config) {
 		cfg.PublicURL = PublicURL
-		cfg.OAuth = authapi.OAuthConfig{
+		cfg.OAuth = oauth.Settings{
 			RedirectURIs: []string{ReturnTo, ReturnTo + "?from=sluice"},
-			Providers: []authapi.OAuthProvider{
+			Providers: []oauth.Provider{
 				{Name: "google", ClientID: idp.ClientID, ClientSecret: idp.ClientSecret, Issuer: x.IDP.URL},
 				{Name: "github", ClientID: idp.ClientID, ClientSecret: idp.ClientSecret,
 					AuthURL: x.IDP.URL + "/authorize", TokenURL: x.IDP.URL + "/token", UserInfoURL: x.IDP.URL + "/user"},

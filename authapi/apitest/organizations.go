@@ -3,7 +3,7 @@ package apitest
 import (
 	"strings"
 
-	"sluice/authapi"
+	"sluice/authapi/operator"
 	"sluice/raftfsm/state"
 )
 
@@ -70,7 +70,7 @@ func (e *API) OperatorEvents(name string) []state.AuditEvent {
 }
 
 // EveryEvent returns the operators' view of the audit log, newest first.
-func (e *API) EveryEvent(query map[string]string) authapi.AuditPage {
+func (e *API) EveryEvent(query map[string]string) operator.AuditPage {
 	e.T.Helper()
 	page, err := e.Server.AuditLog(func(name string) string { return query[name] })
 	if err != nil {
@@ -80,16 +80,16 @@ func (e *API) EveryEvent(query map[string]string) authapi.AuditPage {
 }
 
 // Operator is the caller of operators' commands.
-var Operator = authapi.Operator{Address: "10.0.0.9", UserAgent: "sluice/1"}
+var Operator = operator.Operator{Address: "10.0.0.9", UserAgent: "sluice/1"}
 
 // Import imports the lines. A dry run comes first and must report the same.
-func (e *API) Import(lines ...any) authapi.ImportReport {
+func (e *API) Import(lines ...any) operator.ImportReport {
 	e.T.Helper()
 	var text strings.Builder
 	for _, line := range lines {
 		text.WriteString(Encode(line) + "\n")
 	}
-	var reports [2]authapi.ImportReport
+	var reports [2]operator.ImportReport
 	for i, dryRun := range []bool{true, false} {
 		var err error
 		if reports[i], err = e.Server.Import(e.T.Context(), strings.NewReader(text.String()), 1, dryRun); err != nil {

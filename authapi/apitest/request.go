@@ -14,7 +14,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"sluice/authapi"
+	"sluice/authapi/web"
 )
 
 // Object is a JSON object.
@@ -57,7 +57,7 @@ func (a Answer) Problem(t *testing.T) (p struct {
 	RequestID  string `json:"request_id"`
 	RetryAfter int64  `json:"retry_after"`
 	Violated   []string
-	Errors     []authapi.FieldError
+	Errors     []web.FieldError
 }) {
 	t.Helper()
 	want := "application/problem+json"

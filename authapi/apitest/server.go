@@ -14,6 +14,8 @@ import (
 	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/edge"
 	"sluice/authapi/internal/testhook"
+	"sluice/authapi/issuer"
+	"sluice/authapi/policy"
 	"sluice/authapi/usage/meter"
 )
 
@@ -25,7 +27,7 @@ type API struct {
 	Limits  *authtest.Limits
 	Clock   *authtest.Clock
 	now     func() time.Time // the server's clock, which may be the real one
-	limits  authapi.Limits   // the server's, which may be a real limiter
+	limits  policy.Limits    // the server's, which may be a real limiter
 	Addr    string
 	Client  *http.Client
 }
@@ -40,7 +42,7 @@ func NewConfig(change func(*authapi.Config)) (authapi.Config, *authtest.Cluster,
 	cluster.Clock = clock
 	cfg := authapi.Config{
 		State: cluster, Cluster: cluster, Limits: limits, Sealer: authtest.NewSealer(), Clock: clock.Now,
-		Version: "1.2.3", NodeID: "node-a", Limit: authapi.DefaultLimits(), ReadTimeout: ServerTimeout, WriteTimeout: ServerTimeout,
+		Version: "1.2.3", NodeID: "node-a", Limit: policy.DefaultLimits(), ReadTimeout: ServerTimeout, WriteTimeout: ServerTimeout,
 	}
 	cfg.Auth.Invitations = new(false) // tests add members in one call
 	cfg.Usage.Table = cluster
@@ -65,7 +67,7 @@ func Start(t *testing.T, change func(*authapi.Config)) *API {
 		now = time.Now
 		clock.Advance(time.Now().Truncate(time.Minute).Add(7 * time.Second).Sub(clock.Now()))
 	}
-	if cfg.Limits == authapi.Limits(limits) && needsLog(&cfg.Limit) {
+	if cfg.Limits == policy.Limits(limits) && needsLog(&cfg.Limit) {
 		UseLog(t, &cfg)
 	}
 	if Bridged(t) {
@@ -115,7 +117,7 @@ func Start(t *testing.T, change func(*authapi.Config)) *API {
 // take longer.
 func awaitIssuers(t *testing.T, srv *authapi.Server) {
 	t.Helper()
-	pending := func(c authapi.IssuerCount) bool {
+	pending := func(c issuer.Count) bool {
 		return strings.HasPrefix(c.Issuer, "http://127.0.0.1:") && c.Keys == 0 && c.Fetches == 0
 	}
 	Eventually(t, "the first fetch of each issuer's keys", func() bool { return !slices.ContainsFunc(srv.Issuers(), pending) })

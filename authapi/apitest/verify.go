@@ -7,7 +7,10 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/authapi/edge"
 	"sluice/authapi/issuer"
+	"sluice/authapi/policy/route"
+	"sluice/authapi/web"
 )
 
 // CredentialCheck is the target of a forward-auth check that asks only about a credential.
@@ -44,10 +47,10 @@ func (e *API) Described(method, uri string, headers ...string) Answer {
 func (e *API) EveryWay(method, path string, headers ...string) map[string]Answer {
 	e.T.Helper()
 	headers = slices.Clip(headers)
-	d := &authapi.Description{Method: method, Host: "a.example", Path: path}
+	d := &edge.Description{Method: method, Host: "a.example", Path: path}
 	for pair := range slices.Chunk(headers, 2) {
 		if name := strings.ToLower(pair[0]); e.Server.ReadsHeader(name) {
-			d.Headers = append(d.Headers, authapi.HeaderPair{Name: name, Value: pair[1]})
+			d.Headers = append(d.Headers, web.HeaderPair{Name: name, Value: pair[1]})
 		}
 	}
 	grpc := e.Server.CheckDescribed(d)
@@ -74,11 +77,11 @@ func (e *API) WantEveryWay(what string, answers map[string]Answer, status int, c
 func AddRoutes(cfg *authapi.Config) {
 	cfg.Limit.Anonymous, cfg.Limit.APIKey = Rule(1000), Rule(1000)
 	cfg.Routes = append(cfg.Routes,
-		authapi.Route{Name: "events", PathPrefix: "/api/v1/events", Rules: []authapi.RouteRule{
+		route.Route{Name: "events", PathPrefix: "/api/v1/events", Rules: []route.RouteRule{
 			{Methods: []string{"GET"}, Scopes: []string{"events:read"}, Anonymous: true, Cost: 1},
 			{Methods: []string{"*"}, Scopes: []string{"events:write"}, Cost: 5},
 		}},
-		authapi.Route{Name: "private", PathPrefix: "/api/v1/events/private/", Rules: []authapi.RouteRule{{Methods: []string{"GET"}}}},
+		route.Route{Name: "private", PathPrefix: "/api/v1/events/private/", Rules: []route.RouteRule{{Methods: []string{"GET"}}}},
 	)
 }
 
@@ -87,7 +90,7 @@ func TrustIssuer(c *authapi.Config, i *issuertest.Issuer) {
 	if c.Clock != nil {
 		i.Now = c.Clock
 	}
-	s := authapi.Issuer{Issuer: i.Name, Audience: []string{issuertest.Audience}, Claims: issuer.Claims{Organization: "org", Plan: "plan"}}
+	s := issuer.Settings{Issuer: i.Name, Audience: []string{issuertest.Audience}, Claims: issuer.Claims{Organization: "org", Plan: "plan"}}
 	if len(c.Issuers) == 0 {
 		s.Introspection = issuer.Introspection{URL: i.IntrospectionURL, ClientID: issuertest.ClientID, ClientSecret: issuertest.ClientSecret, CacheTime: time.Second}
 	}

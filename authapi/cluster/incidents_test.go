@@ -260,7 +260,7 @@ func TestIncidents_AFloodIsBounded(t *testing.T) {
 func TestIncidents_SurviveAnOutage(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, nil)
-	e.Cluster.SetUnavailable(authapi.ErrUnavailable)
+	e.Cluster.SetUnavailable(state.ErrUnavailable)
 	fail := func() {
 		t.Helper()
 		e.Want(e.Do("GET", "/api/v1/auth/verify", "", "X-API-Key", "sk_live_x"), 401, "invalid_credential")
@@ -287,7 +287,7 @@ func TestIncidents_SurviveAnOutage(t *testing.T) {
 	e.Cluster.SetOnPropose(func(cmd state.Command) (bool, error) {
 		if _, ok := cmd.(state.AppendAudit); ok && tries == 0 {
 			tries++
-			return true, authapi.ErrUnavailable // what a leader may say that did it all the same
+			return true, state.ErrUnavailable // what a leader may say that did it all the same
 		}
 		return false, nil
 	})

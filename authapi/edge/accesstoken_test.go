@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/cluster"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -93,7 +94,7 @@ func TestLimits_UserGetsTheMostGenerousPlan(t *testing.T) {
 }
 
 // unlisted cannot list memberships.
-type unlisted struct{ authapi.State }
+type unlisted struct{ cluster.State }
 
 func (unlisted) MembershipsOf(string) ([]state.Membership, error) {
 	return nil, errors.New("memberships listed")

@@ -17,6 +17,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/raftfsm/state"
 )
 
@@ -74,20 +76,20 @@ func hotRequests(tb testing.TB, change func(*authapi.Config)) map[string]*apites
 
 // severalPolicies count every request several times.
 func severalPolicies(cfg *authapi.Config) {
-	cfg.Limit.Policies = []authapi.Policy{
-		{Name: "second", By: []authapi.Dimension{authapi.ByAddress}, Rule: apitest.Rule(1e12)},
-		{Name: "a-policy-with-a-name-that-is-rather-long", By: []authapi.Dimension{authapi.ByAddress, authapi.ByRoute}, Rule: apitest.Rule(1e12)},
-		{Name: "organization", By: []authapi.Dimension{authapi.ByOrganization}, Rule: apitest.Window(1e12, 86_400)},
-		{Name: "route", By: []authapi.Dimension{authapi.ByRoute}, Rule: apitest.Window(1e12, 3600)},
-		{Name: "keys", By: []authapi.Dimension{authapi.ByKey}, Rule: apitest.Window(1e12, 86_400)},
-		{Name: "users", By: []authapi.Dimension{authapi.ByUser}, Rule: apitest.Window(1e12, 86_400)},
-		{Name: "trial", By: []authapi.Dimension{authapi.ByAddress}, Rule: apitest.Rule(1e12), Shadow: true},
+	cfg.Limit.Policies = []policy.Policy{
+		{Name: "second", By: []policy.Dimension{policy.ByAddress}, Rule: apitest.Rule(1e12)},
+		{Name: "a-policy-with-a-name-that-is-rather-long", By: []policy.Dimension{policy.ByAddress, policy.ByRoute}, Rule: apitest.Rule(1e12)},
+		{Name: "organization", By: []policy.Dimension{policy.ByOrganization}, Rule: apitest.Window(1e12, 86_400)},
+		{Name: "route", By: []policy.Dimension{policy.ByRoute}, Rule: apitest.Window(1e12, 3600)},
+		{Name: "keys", By: []policy.Dimension{policy.ByKey}, Rule: apitest.Window(1e12, 86_400)},
+		{Name: "users", By: []policy.Dimension{policy.ByUser}, Rule: apitest.Window(1e12, 86_400)},
+		{Name: "trial", By: []policy.Dimension{policy.ByAddress}, Rule: apitest.Rule(1e12), Shadow: true},
 	}
 }
 
 func TestRouteCookies_AllocateNothing(t *testing.T) {
 	e := apitest.StartForPages(t, func(c *authapi.Config) {
-		c.Routes = []authapi.Route{{PathPrefix: "/", Cookies: true, Rules: []authapi.RouteRule{{Methods: []string{"*"}, Plans: []string{authapi.PlanNone}}}}}
+		c.Routes = []route.Route{{PathPrefix: "/", Cookies: true, Rules: []route.RouteRule{{Methods: []string{"*"}, Plans: []string{policy.PlanNone}}}}}
 	})
 	cookie, csrf := e.CookieSession(e.Register(), "")
 	wantNoAllocations(t, "cookie", apitest.NewHot(t, e.Server.Handler(), "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-Forwarded-Method: POST\r\n"+
@@ -98,7 +100,7 @@ func TestSchemes_AllocateNothing(t *testing.T) {
 	e := apitest.Start(t, func(c *authapi.Config) {
 		apitest.TrustLoopback(c)
 		c.Limit.APIKey = apitest.Rule(1e12)
-		c.Routes = []authapi.Route{{PathPrefix: "/", Credentials: []string{"authorization", "basic", "scheme:Token"}}}
+		c.Routes = []route.Route{{PathPrefix: "/", Credentials: []string{"authorization", "basic", "scheme:Token"}}}
 	})
 	key := e.PutKey(nil, "events:read")
 	for name, value := range map[string]string{
@@ -115,7 +117,7 @@ func TestSchemes_SharedAllocateNothing(t *testing.T) {
 	e := apitest.Start(t, func(c *authapi.Config) {
 		apitest.TrustLoopback(c)
 		c.Limit.APIKey = apitest.Rule(1e12)
-		c.Routes = []authapi.Route{{PathPrefix: "/", Credentials: []string{"x-api-key", "scheme:Bearer"}}}
+		c.Routes = []route.Route{{PathPrefix: "/", Credentials: []string{"x-api-key", "scheme:Bearer"}}}
 	})
 	wantNoAllocations(t, "the application's token", apitest.NewHot(t, e.Server.Handler(), "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\n"+
 		"X-Forwarded-Method: GET\r\nX-Forwarded-Uri: /a\r\nAuthorization: Bearer eyJhbGciOiJIUzI1NiJ9.e30.theirs\r\nX-API-Key: "+e.PutKey(nil)+"\r\n\r\n"))
@@ -125,9 +127,9 @@ func TestRouteTemplates_AllocateNothing(t *testing.T) {
 	e := apitest.Start(t, func(c *authapi.Config) {
 		apitest.TrustLoopback(c)
 		c.Limit.ExemptNetworks = []netip.Prefix{netip.MustParsePrefix("198.51.100.0/24")}
-		c.Routes = []authapi.Route{{PathPrefix: "/"}, {
+		c.Routes = []route.Route{{PathPrefix: "/"}, {
 			PathPrefix: "/users/{id}/avatar", Template: true, Exact: true, AnonymousLimit: new(apitest.Rule(1e12)),
-			Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}},
+			Rules: []route.RouteRule{{Methods: []string{"*"}, Anonymous: true}},
 		}}
 	})
 	for from, id := range map[string]string{"198.51.100.7": "7", "192.0.2.7": "a%40b"} {
@@ -165,7 +167,7 @@ func TestVerify_AllocatesNothing(t *testing.T) {
 func TestSelfService_AllocatesNothing(t *testing.T) {
 	listed := func(c *authapi.Config) {
 		c.SelfServiceScopes = &[]string{"events:*", "a:a", "triggers:write"}
-		c.Limit.Policies = []authapi.Policy{apitest.PolicyBy("owners", apitest.Rule(1e12), authapi.ByOwner)}
+		c.Limit.Policies = []policy.Policy{apitest.PolicyBy("owners", apitest.Rule(1e12), policy.ByOwner)}
 	}
 	for name, h := range hotRequests(t, listed) {
 		if h.Ctx.QueryArgs().Has("anonymous") { // such an organization passes only a check that names a scope
@@ -239,7 +241,7 @@ func TestCheck_AllocatesNothing(t *testing.T) {
 	refused := `{"key":"k","limit":0,"window_seconds":60}`
 	for name, body := range map[string]string{"one": one, "refused": refused, "batch": `{"checks":` + batch + `}`, "atomic": `{"atomic":true,"checks":` + batch + `}`} {
 		cfg, cluster, _, _ := apitest.NewConfig(func(c *authapi.Config) {
-			c.Limit.Policies = []authapi.Policy{{Name: "named", By: []authapi.Dimension{authapi.ByCheck}, Rule: apitest.Rule(1e12)}}
+			c.Limit.Policies = []policy.Policy{{Name: "named", By: []policy.Dimension{policy.ByCheck}, Rule: apitest.Rule(1e12)}}
 		})
 		cfg.Limit.APIKey = apitest.Rule(1e12)
 		apitest.UseLog(t, &cfg)
@@ -357,7 +359,7 @@ func TestRefused_AllocatesNothing(t *testing.T) {
 func TestNamedCredentials_AllocateNothing(t *testing.T) {
 	e := apitest.Start(t, func(c *authapi.Config) {
 		c.Limit.APIKey = apitest.Rule(0) // so no request goes to the upstream
-		c.Routes = []authapi.Route{{
+		c.Routes = []route.Route{{
 			PathPrefix: "/v1", Upstream: apitest.RawUpstream(t, ""), Errors: "openai", Credentials: []string{"header:apikey", "query:key"},
 		}}
 	})
@@ -405,7 +407,7 @@ func BenchmarkFailedCredential(b *testing.B) {
 }
 
 func TestBalance_BusyOneAllocatesNothing(t *testing.T) {
-	for name, h := range busyRequests(t, apitest.Balance("credits", authapi.ByOwner)) {
+	for name, h := range busyRequests(t, apitest.Balance("credits", policy.ByOwner)) {
 		for range 5000 { // until the allowance has grown
 			h.Run()
 		}

@@ -7,6 +7,9 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/edge"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
@@ -21,10 +24,10 @@ func TestBalance_ForwardAuth(t *testing.T) {
 		apitest.TrustLoopback(c)
 		apitest.UseLog(t, c)
 		c.Limit.APIKey = apitest.Rule(100)
-		c.Routes = []authapi.Route{{PathPrefix: "/a", Rules: []authapi.RouteRule{
+		c.Routes = []route.Route{{PathPrefix: "/a", Rules: []route.RouteRule{
 			{Methods: []string{"GET"}, Cost: 5, Anonymous: true}, {Methods: []string{"PUT"}, Free: true}, {Methods: []string{"POST"}, Scopes: []string{"events:write"}},
 		}}}
-		c.Limit.Policies = []authapi.Policy{apitest.Balance("credits", authapi.ByOwner), apitest.Slots("closed", 0, authapi.ByKey)}
+		c.Limit.Policies = []policy.Policy{apitest.Balance("credits", policy.ByOwner), apitest.Slots("closed", 0, policy.ByKey)}
 	})
 	key := e.PutKey(ownedByAcme, "events:read")
 	check := func(method string) apitest.Answer { return e.Described(method, "/a", "X-API-Key", key) }
@@ -39,7 +42,7 @@ func TestBalance_ForwardAuth(t *testing.T) {
 			t.Errorf("got %v, want a balance of 2", a.Header)
 		}
 	}
-	if a := e.Server.CheckDescribed(&authapi.Description{Method: "GET", Host: "example.com", Path: "/a"}); a.Status != 403 {
+	if a := e.Server.CheckDescribed(&edge.Description{Method: "GET", Host: "example.com", Path: "/a"}); a.Status != 403 {
 		t.Errorf("Envoy's check: got %d, want 403", a.Status)
 	}
 	e.Want(check("POST"), 403, "insufficient_scope")
@@ -54,16 +57,16 @@ func TestBalance_ForwardAuth(t *testing.T) {
 func TestBalance_UnavailableUntilTheLogKeepsIt(t *testing.T) {
 	t.Parallel()
 	e := apitest.Start(t, func(c *authapi.Config) {
-		c.Limits, c.Limit.Policies = apitest.LimitsWithoutLog(t, c.Clock), []authapi.Policy{apitest.Balance("credits", authapi.ByOwner)}
+		c.Limits, c.Limit.Policies = apitest.LimitsWithoutLog(t, c.Clock), []policy.Policy{apitest.Balance("credits", policy.ByOwner)}
 	})
 	e.Want(e.Verify("X-API-Key", e.PutKey(ownedByAcme, "*")), 503, "cluster_unavailable")
 }
 
 // busyRequests returns a forward-auth check and a call of keys/verify for an owner with a large balance.
-func busyRequests(tb testing.TB, p authapi.Policy) map[string]*apitest.Hot {
+func busyRequests(tb testing.TB, p policy.Policy) map[string]*apitest.Hot {
 	cfg, cluster, _, _ := apitest.NewConfig(func(c *authapi.Config) {
 		apitest.UseLog(tb, c)
-		c.Limit.APIKey, c.Limit.Policies = apitest.Rule(1e12), []authapi.Policy{p}
+		c.Limit.APIKey, c.Limit.Policies = apitest.Rule(1e12), []policy.Policy{p}
 	})
 	srv, err := authapi.New(cfg)
 	if err != nil {
@@ -87,9 +90,9 @@ func busyRequests(tb testing.TB, p authapi.Policy) map[string]*apitest.Hot {
 
 // BenchmarkBalance compares a balance with a further rate, and with the key's rate alone.
 func BenchmarkBalance(b *testing.B) {
-	for _, p := range []authapi.Policy{
-		apitest.PolicyBy("alone", apitest.Rule(1), authapi.ByUser), apitest.PolicyBy("rate", apitest.Rule(1e12), authapi.ByOwner),
-		apitest.Balance("credits", authapi.ByOwner),
+	for _, p := range []policy.Policy{
+		apitest.PolicyBy("alone", apitest.Rule(1), policy.ByUser), apitest.PolicyBy("rate", apitest.Rule(1e12), policy.ByOwner),
+		apitest.Balance("credits", policy.ByOwner),
 	} {
 		b.Run(p.Name, func(b *testing.B) {
 			h := busyRequests(b, p)["check"]

@@ -9,6 +9,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/edge"
+	"sluice/authapi/policy/route"
 	"sluice/raftfsm/state"
 )
 
@@ -22,7 +24,7 @@ func setBlock(t *testing.T, e *apitest.API, network string, remove bool) {
 
 func TestBlocked_OnEveryWayIn(t *testing.T) {
 	t.Parallel()
-	e, _ := apitest.StartSocketGateway(t, func(c *authapi.Config, _ *authapi.Route) {
+	e, _ := apitest.StartSocketGateway(t, func(c *authapi.Config, _ *route.Route) {
 		apitest.TrustLoopback(c)
 		c.Limit.ExemptNetworks = []netip.Prefix{netip.MustParsePrefix("2001:db8::/32")} // a block knows no exemption
 	})
@@ -41,7 +43,7 @@ func TestBlocked_OnEveryWayIn(t *testing.T) {
 			}
 			apitest.WantFields(t, e.VerifyKey(service, apitest.Object{"credential": secret, "ip": from}), apitest.Object{"valid": false, "code": "address_blocked"})
 		}
-		got := e.Server.CheckDescribed(&authapi.Description{Method: "GET", Host: "a", Path: "/", Source: netip.MustParseAddr(from)})
+		got := e.Server.CheckDescribed(&edge.Description{Method: "GET", Host: "a", Path: "/", Source: netip.MustParseAddr(from)})
 		if got.Status != 403 || !bytes.Contains(got.Body, []byte("address_blocked")) {
 			t.Errorf("Envoy's check from %s: %d %s", from, got.Status, got.Body)
 		}
@@ -65,10 +67,10 @@ func TestBlocked_OnEveryWayIn(t *testing.T) {
 func TestGateway_OptionsOnTheRootIsNoHealthProbe(t *testing.T) {
 	t.Parallel()
 	var unavailable atomic.Bool
-	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *authapi.Route) {
+	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *route.Route) {
 		apitest.TrustLoopback(c)
 		c.Unavailable = unavailable.Load
-		r.PathPrefix, r.Rules = "/", []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}}
+		r.PathPrefix, r.Rules = "/", []route.RouteRule{{Methods: []string{"*"}, Anonymous: true}}
 	})
 	options := func(from string) int { return e.Send("OPTIONS", "/", "", nil, apitest.ForwardedFor, from).Status }
 	setBlock(t, e, "192.0.2.0/24", false)

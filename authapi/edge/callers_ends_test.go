@@ -11,6 +11,8 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/edge/callers"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/limiter"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
@@ -28,15 +30,15 @@ type subscription struct {
 func startSubscription(t *testing.T) *subscription {
 	s := &subscription{org: state.Organization{ID: "org_1", Seller: true}}
 	clock := authtest.NewClock(apitest.Epoch)
-	s.API = apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *authapi.Route) {
+	s.API = apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *route.Route) {
 		apitest.TrustLoopback(c)
 		c.Clock = c.Cluster.(*authtest.Cluster).Clock.Now
 		apitest.UseLog(t, c)
 		c.Clock = clock.Now // the limiter keeps a clock that stands still
 		c.Limit.APIKey, c.Limit.Plans = apitest.Rule(1000), map[string]limiter.Rule{"free": apitest.Daily(4)}
 		s.live = c.Live()
-		s.live.Routes = []authapi.Route{*r}
-		s.live.Routes[0].Rules = []authapi.RouteRule{{Methods: []string{"GET"}}}
+		s.live.Routes = []route.Route{*r}
+		s.live.Routes[0].Rules = []route.RouteRule{{Methods: []string{"GET"}}}
 	})
 	s.Clock = clock
 	_, s.parent = apitest.NewKey("*")
@@ -67,17 +69,17 @@ func (s *subscription) in(d time.Duration) int64 { return s.Clock.Now().Add(d).U
 func TestCallers_AnEndIsAgreedUnlessAChangeBroughtItAbout(t *testing.T) {
 	t.Parallel()
 	const path, agreed = "/api/v1/events", callers.Admitted
-	policy := func(p authapi.Policy) step {
-		return func(s *subscription) { s.live.Limit.Policies = []authapi.Policy{p} }
+	named := func(p policy.Policy) step {
+		return func(s *subscription) { s.live.Limit.Policies = []policy.Policy{p} }
 	}
 	daily := func(limit int64) step {
-		return policy(apitest.PolicyBy("daily", apitest.Daily(limit), authapi.ByOwner))
+		return named(apitest.PolicyBy("daily", apitest.Daily(limit), policy.ByOwner))
 	}
 	paid := func(limit int64) step {
-		return policy(apitest.PolicyBy("paid", apitest.Daily(limit), authapi.ByOwner))
+		return named(apitest.PolicyBy("paid", apitest.Daily(limit), policy.ByOwner))
 	}
-	shared := policy(apitest.PolicyBy("all", apitest.Daily(4), authapi.ByOrganization))
-	prepaid := policy(apitest.Balance("credits", authapi.ByOwner))
+	shared := named(apitest.PolicyBy("all", apitest.Daily(4), policy.ByOrganization))
+	prepaid := named(apitest.Balance("credits", policy.ByOwner))
 	grant := func(amount int64) step { return func(s *subscription) { s.Grant(acmeCredits, amount) } }
 	cleared := func(s *subscription) {
 		cmd := state.ChangeBalance{Actor: state.Actor{Operator: true}, Change: quota.Encode(quota.BalanceChange{Name: acmeCredits, Clear: true})}
@@ -87,7 +89,7 @@ func TestCallers_AnEndIsAgreedUnlessAChangeBroughtItAbout(t *testing.T) {
 	}
 	cost := func(units int64) step {
 		return func(s *subscription) {
-			s.live.Routes[0].Rules = []authapi.RouteRule{{Methods: []string{"GET"}, Cost: units}}
+			s.live.Routes[0].Rules = []route.RouteRule{{Methods: []string{"GET"}, Cost: units}}
 		}
 	}
 	override := func(limit int64, d time.Duration) step {
@@ -172,9 +174,9 @@ func TestCallers_AHigherPriceOfAnyRequestIsNotAgreed(t *testing.T) {
 	methods := []string{"GET", "POST", "PUT", "DELETE"}
 	for raised := range methods {
 		s := startSubscription(t)
-		s.live.Limit.Policies = []authapi.Policy{apitest.PolicyBy("daily", apitest.Daily(40), authapi.ByOwner)}
+		s.live.Limit.Policies = []policy.Policy{apitest.PolicyBy("daily", apitest.Daily(40), policy.ByOwner)}
 		for _, cost := range []int64{1, 30, 30, 30, 30} {
-			rules := make([]authapi.RouteRule, len(methods))
+			rules := make([]route.RouteRule, len(methods))
 			for i := range rules {
 				rules[i].Methods = methods[i : i+1]
 			}
@@ -197,7 +199,7 @@ func TestCallers_AnEndInAJSONCheckIsAgreed(t *testing.T) {
 		"a quota": func(s *subscription) { s.key.RateLimit, s.key.RateWindow = 1, apitest.DaySeconds },
 		"a trial": func(s *subscription) { s.key.ExpiresAt = s.in(time.Minute) },
 		"credits": func(s *subscription) {
-			s.live.Limit.Policies = []authapi.Policy{apitest.Balance("credits", authapi.ByOwner)}
+			s.live.Limit.Policies = []policy.Policy{apitest.Balance("credits", policy.ByOwner)}
 			s.Grant(acmeCredits, 1)
 		},
 	} {

@@ -13,6 +13,7 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/edge/callers"
+	"sluice/authapi/policy/route"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -68,7 +69,7 @@ func TestCallers_AreCountedByTheCauseOfTheirRefusal(t *testing.T) {
 		}, 200, callers.Unauthorized},
 	} {
 		clock := authtest.NewClock(time.Now())
-		e := apitest.StartGateway(t, http.NotFound, func(c *authapi.Config, _ *authapi.Route) {
+		e := apitest.StartGateway(t, http.NotFound, func(c *authapi.Config, _ *route.Route) {
 			c.Clock = clock.Now // the limits keep a clock that stands still
 			c.Limit.Anonymous, c.Limit.APIKey = apitest.Rule(1), apitest.Rule(2)
 			apitest.TrustLoopback(c)
@@ -132,9 +133,9 @@ func startShop(t *testing.T, place string) *shop {
 	s.API = apitest.Start(t, func(c *authapi.Config) {
 		c.Limit.APIKey, c.Limit.Anonymous = apitest.Rule(1e6), apitest.Rule(20)
 		c.Limit.Plans = map[string]limiter.Rule{"gold": apitest.Rule(1e6)}
-		c.Routes = []authapi.Route{{
+		c.Routes = []route.Route{{
 			Name: "orders", PathPrefix: "/orders", Upstream: upstream.URL, Timeout: apitest.ServerTimeout,
-			Credentials: []string{place}, Rules: []authapi.RouteRule{{Methods: []string{"GET"}}},
+			Credentials: []string{place}, Rules: []route.RouteRule{{Methods: []string{"GET"}}},
 		}}
 		s.cfg = *c
 	})
@@ -156,7 +157,7 @@ func (s *shop) addCustomers(name string) {
 }
 
 // restart starts another server on the same state, with the table of callers that a clean stop leaves.
-func (s *shop) restart(routes []authapi.Route) {
+func (s *shop) restart(routes []route.Route) {
 	s.reads = &keyReads{Cluster: s.Cluster}
 	next := apitest.Start(s.T, func(c *authapi.Config) {
 		*c = s.cfg
@@ -167,12 +168,12 @@ func (s *shop) restart(routes []authapi.Route) {
 	s.API = next
 }
 
-func (s *shop) change(edit func(*authapi.Route, *authapi.RouteRule)) {
+func (s *shop) change(edit func(*route.Route, *route.RouteRule)) {
 	live := s.cfg.Live()
 	r, rule := live.Routes[0], live.Routes[0].Rules[0]
 	edit(&r, &rule)
-	r.Rules = []authapi.RouteRule{rule}
-	live.Routes = []authapi.Route{r}
+	r.Rules = []route.RouteRule{rule}
+	live.Routes = []route.Route{r}
 	if err := s.Server.SetLive(live); err != nil {
 		s.T.Fatal(err)
 	}
@@ -222,11 +223,11 @@ func (s *shop) want(o callers.Outcome) {
 
 func TestCallers_WhoNoLongerPassAreAnOutage(t *testing.T) {
 	t.Parallel()
-	rule := func(edit func(*authapi.RouteRule)) func(*shop) {
-		return func(s *shop) { s.change(func(_ *authapi.Route, r *authapi.RouteRule) { edit(r) }) }
+	rule := func(edit func(*route.RouteRule)) func(*shop) {
+		return func(s *shop) { s.change(func(_ *route.Route, r *route.RouteRule) { edit(r) }) }
 	}
 	elsewhere := func(s *shop) {
-		s.change(func(r *authapi.Route, _ *authapi.RouteRule) { r.Credentials = []string{"header:apikey"} })
+		s.change(func(r *route.Route, _ *route.RouteRule) { r.Credentials = []string{"header:apikey"} })
 	}
 	usual, everywhere := []string{"x-api-key"}, []string{"x-api-key", "authorization", "basic", "header:token", "query:key"}
 	for name, tt := range map[string]struct {
@@ -234,9 +235,9 @@ func TestCallers_WhoNoLongerPassAreAnOutage(t *testing.T) {
 		fault  func(*shop)
 		want   callers.Outcome
 	}{
-		"a scope":                  {usual, rule(func(r *authapi.RouteRule) { r.Scopes = []string{"events:write"} }), callers.Refused},
-		"a plan":                   {usual, rule(func(r *authapi.RouteRule) { r.Plans = []string{"gold"} }), callers.Refused},
-		"a method":                 {usual, rule(func(r *authapi.RouteRule) { r.Methods = []string{"POST"} }), callers.Refused},
+		"a scope":                  {usual, rule(func(r *route.RouteRule) { r.Scopes = []string{"events:write"} }), callers.Refused},
+		"a plan":                   {usual, rule(func(r *route.RouteRule) { r.Plans = []string{"gold"} }), callers.Refused},
+		"a method":                 {usual, rule(func(r *route.RouteRule) { r.Methods = []string{"POST"} }), callers.Refused},
 		"changed credentials":      {everywhere, elsewhere, callers.Unauthorized},
 		"routes lost at a restart": {everywhere, func(s *shop) { s.restart(nil) }, callers.NoRoute},
 		"revoked keys and a restart": {usual, func(s *shop) {
@@ -278,7 +279,7 @@ func TestCallers_AreFoundInADescribedQueryWithoutARoute(t *testing.T) {
 	}
 	checks(http.StatusOK)
 	s.want(callers.Admitted)
-	s.change(func(r *authapi.Route, _ *authapi.RouteRule) { r.PathPrefix = "/elsewhere" })
+	s.change(func(r *route.Route, _ *route.RouteRule) { r.PathPrefix = "/elsewhere" })
 	checks(http.StatusForbidden)
 	s.want(callers.NoRoute)
 }
@@ -301,7 +302,7 @@ func TestCallers_AfterAStartOnlyAdmittedKeysCount(t *testing.T) {
 	for name, play := range map[string]func(s *shop){
 		"keys that were never used": func(s *shop) { s.Clock.Advance(time.Minute); s.restart(nil) },
 		"keys that never passed": func(s *shop) {
-			s.change(func(_ *authapi.Route, r *authapi.RouteRule) { r.Scopes = []string{"events:write"} })
+			s.change(func(_ *route.Route, r *route.RouteRule) { r.Scopes = []string{"events:write"} })
 			s.trade(time.Minute)
 			s.restart(nil)
 		},

@@ -7,6 +7,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/authapi/policy/route"
 )
 
 func TestChallenge_ComesWhateverTheAddressHasSpent(t *testing.T) {
@@ -16,7 +17,7 @@ func TestChallenge_ComesWhateverTheAddressHasSpent(t *testing.T) {
 		apitest.TrustIssuer(c, i)
 		apitest.TrustLoopback(c)
 		c.Limit.Anonymous, c.Auth.CookieSessions = apitest.Rule(2), true
-		c.Routes = []authapi.Route{{Name: "mcp", PathPrefix: "/mcp", Rules: []authapi.RouteRule{{Methods: []string{"POST"}}}}}
+		c.Routes = []route.Route{{Name: "mcp", PathPrefix: "/mcp", Rules: []route.RouteRule{{Methods: []string{"POST"}}}}}
 	})
 	ann, service := e.Register(), e.PutKey(nil, "tokens:introspect")
 	tokens, refresh := []string{ann.Token, i.Token(nil)}, e.Login(ann)["refresh_token"].(string)

@@ -8,6 +8,8 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 )
 
 func TestLimitByClaim_CountsTheTokensValueInEveryWay(t *testing.T) {
@@ -15,16 +17,16 @@ func TestLimitByClaim_CountsTheTokensValueInEveryWay(t *testing.T) {
 	const ways = 6 // with keys/verify
 	a, b := issuertest.Start(t, issuertest.Okta), issuertest.Start(t, issuertest.Okta)
 	var live authapi.LiveConfig
-	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *authapi.Route) {
+	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *route.Route) {
 		apitest.TrustLoopback(c)
 		for n, i := range []*issuertest.Issuer{a, b} {
 			apitest.TrustIssuer(c, i)
 			c.Issuers[n].Headers = map[string]string{"X-Auth-Tenant": "tenant"}
 		}
 		c.Auth.Introspectors = []string{"org_1"}
-		c.Limit.Policies = []authapi.Policy{apitest.PolicyBy("tenant", apitest.Rule(ways), "header:x_auth_tenant")}
+		c.Limit.Policies = []policy.Policy{apitest.PolicyBy("tenant", apitest.Rule(ways), "header:x_auth_tenant")}
 		live = c.Live()
-		live.Routes = []authapi.Route{*r}
+		live.Routes = []route.Route{*r}
 	})
 	service := e.PutKey(nil, "tokens:introspect")
 	for _, tenant := range []any{"acme", "globex", 7, nil} {

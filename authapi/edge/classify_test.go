@@ -13,16 +13,17 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/edge"
 	"sluice/authapi/internal/testhook"
+	"sluice/authapi/policy/route"
 )
 
 func TestClassify(t *testing.T) {
 	t.Parallel()
-	e := apitest.StartGateway(t, http.NotFound, func(c *authapi.Config, r *authapi.Route) {
+	e := apitest.StartGateway(t, http.NotFound, func(c *authapi.Config, r *route.Route) {
 		c.APIHosts, c.CORS.Origins = []string{"auth.example"}, []string{apitest.PageOrigin}
 		r.Host, r.PathPrefix = "app.example", "/"
 		pages := *r
-		pages.Name, pages.PathPrefix, pages.CORS = "pages", "/pages", &authapi.RouteCORS{CORSConfig: c.CORS}
-		checked := authapi.Route{Name: "checked", Host: "php.example", PathPrefix: "/", Rules: r.Rules} // without an upstream
+		pages.Name, pages.PathPrefix, pages.CORS = "pages", "/pages", &route.RouteCORS{CORSConfig: c.CORS}
+		checked := route.Route{Name: "checked", Host: "php.example", PathPrefix: "/", Rules: r.Rules} // without an upstream
 		c.Routes = append(c.Routes, pages, checked)
 	})
 	setBlock(t, e, "192.0.2.0/24", false)

@@ -13,6 +13,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/route"
 	"sluice/limiter/longtest"
 )
 
@@ -90,7 +91,7 @@ func TestRefusedUpload_GetsItsResponse_Long(t *testing.T) {
 
 // refuseUploads sends large bodies before it reads. An upload may break only if it has taken longer than mayBreakAfter.
 func refuseUploads(t *testing.T, mayBreakAfter time.Duration) {
-	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) { t.Error("the upstream was called") }, func(c *authapi.Config, r *authapi.Route) {
+	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) { t.Error("the upstream was called") }, func(c *authapi.Config, r *route.Route) {
 		r.MaxBodyBytes = 100 << 20
 		c.Limit.APIKey = apitest.Rule(0)
 	})

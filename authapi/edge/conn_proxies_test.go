@@ -20,6 +20,7 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/internal/header"
 	"sluice/authapi/internal/testhook"
+	"sluice/authapi/policy/route"
 )
 
 // clientAddress returns the client of a request from peer with these lines of a header.
@@ -103,7 +104,7 @@ func TestForwarded_ReplacesTheOther(t *testing.T) {
 	t.Cleanup(upstream.Close)
 	gateway := func(c *authapi.Config) {
 		apitest.TrustLoopback(c)
-		c.Routes = []authapi.Route{{Name: "up", PathPrefix: "/up", Upstream: upstream.URL, Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}}}}
+		c.Routes = []route.Route{{Name: "up", PathPrefix: "/up", Upstream: upstream.URL, Rules: []route.RouteRule{{Methods: []string{"*"}, Anonymous: true}}}}
 		c.Limit.Anonymous = apitest.Rule(1)
 	}
 	e := apitest.Start(t, func(c *authapi.Config) { gateway(c); c.Forwarded = true })

@@ -79,7 +79,7 @@ func newScene(w *world, idp *issuertest.Issuer, seed uint64) *scene {
 	for range 3 { // a chain of makers, whose last two share a limit
 		w.apply(s.createKey(team, s.keys[len(s.keys)-1]))
 		if len(s.keys) == 3 {
-			w.apply(state.UpdateKey{KeyID: s.keys[2], Owner: new("acme"), Actor: operator})
+			w.apply(state.UpdateKey{KeyID: s.keys[2], Owner: new("acme"), Actor: asOperator})
 		}
 	}
 	subject, id := w.newID("subject"), w.newID("token")
@@ -120,7 +120,7 @@ func (s *scene) command() state.Command {
 	if token := s.keyToken(pick(s, s.secrets...)); token != "" && s.random.IntN(3) == 0 {
 		s.secrets = append(s.secrets, token)
 	}
-	soon, update := now+pick[int64](s, 0, 5000, 60_000), state.UpdateKey{KeyID: key.ID, Actor: operator}
+	soon, update := now+pick[int64](s, 0, 5000, 60_000), state.UpdateKey{KeyID: key.ID, Actor: asOperator}
 	limit, window := pick[int64](s, 5, 50, 1e6), pick[int64](s, 10, 60)
 	identity := state.Identity{Provider: "google", Issuer: pick(s, "a", "b")}
 	// Commands that end credentials for good are rarer, or the scene would soon be empty.
@@ -146,11 +146,11 @@ func (s *scene) command() state.Command {
 	case 10:
 		secret, _ := apitest.NewKey()
 		s.secrets = append(s.secrets, secret)
-		return state.RotateKey{KeyID: key.ID, OldHash: key.Hash, NewHash: hashOf(secret), PreviousUntil: soon, Actor: operator}
+		return state.RotateKey{KeyID: key.ID, OldHash: key.Hash, NewHash: hashOf(secret), PreviousUntil: soon, Actor: asOperator}
 	case 11, 12:
 		return pick[state.Command](s,
-			state.RevokeKey{KeyID: key.ID, Actor: operator}, state.RevokeKeyAlone{KeyID: key.ID, Actor: operator},
-			state.RevokeKeyAndSuspend{KeyID: key.ID, Actor: operator}, state.RevokeKeyBySecret{Hash: key.Hash, At: now},
+			state.RevokeKey{KeyID: key.ID, Actor: asOperator}, state.RevokeKeyAlone{KeyID: key.ID, Actor: asOperator},
+			state.RevokeKeyAndSuspend{KeyID: key.ID, Actor: asOperator}, state.RevokeKeyBySecret{Hash: key.Hash, At: now},
 			state.RevokeKeyBySecret{Hash: key.PreviousHash, Previous: true, At: now},
 			state.SecureAccount{UserID: user.ID, Keys: []string{key.ID}, Operator: true})
 	case 13, 14:
@@ -178,8 +178,8 @@ func (s *scene) command() state.Command {
 		return pick[state.Command](s, joining(org, user.ID), joining(org, user.ID),
 			state.CreateOrg{Organization: state.Organization{ID: s.newID("org"), Name: "new", Plan: pick(s, "", "pro")}, OwnerID: user.ID})
 	case 22:
-		return pick[state.Command](s, state.RemoveMember{OrganizationID: org, UserID: user.ID, Actor: operator},
-			state.UpdateMember{OrganizationID: s.orgs[0], UserID: user.ID, Role: pick(s, state.RoleAdmin, state.RoleViewer), Actor: operator})
+		return pick[state.Command](s, state.RemoveMember{OrganizationID: org, UserID: user.ID, Actor: asOperator},
+			state.UpdateMember{OrganizationID: s.orgs[0], UserID: user.ID, Role: pick(s, state.RoleAdmin, state.RoleViewer), Actor: asOperator})
 	case 23:
 		return state.TransferOrg{OrganizationID: s.orgs[0], ToUserID: user.ID, Actor: asOwner(session.UserID)}
 	case 24:

@@ -82,21 +82,21 @@ func TestRemember_AChangeThatOvertakesALookUpHoldsForTheNextRequest(t *testing.T
 		change        func(c company)
 		header, value string // of a 200; without them, the response is a 401
 	}{
-		{name: "key revoked", credentials: keys, change: func(c company) { w.apply(state.RevokeKey{KeyID: c.key.id, Actor: operator}) }},
+		{name: "key revoked", credentials: keys, change: func(c company) { w.apply(state.RevokeKey{KeyID: c.key.id, Actor: asOperator}) }},
 		{name: "key rotated", credentials: keys, change: func(c company) {
-			w.apply(state.RotateKey{KeyID: c.key.id, OldHash: hashOf(c.key.secret), NewHash: hashOf(c.key.id), Actor: operator})
+			w.apply(state.RotateKey{KeyID: c.key.id, OldHash: hashOf(c.key.secret), NewHash: hashOf(c.key.id), Actor: asOperator})
 		}},
 		{"key's limit set", keys, func(c company) { w.apply(state.SetKeyLimit{KeyID: c.key.id, RateLimit: 7, RateWindow: 60}) }, limit, "7"},
-		{name: "maker revoked", credentials: keys, change: func(c company) { w.apply(state.RevokeKey{KeyID: c.maker.id, Actor: operator}) }},
+		{name: "maker revoked", credentials: keys, change: func(c company) { w.apply(state.RevokeKey{KeyID: c.maker.id, Actor: asOperator}) }},
 		{"maker narrowed", keys, func(c company) {
-			w.apply(state.UpdateKey{KeyID: c.maker.id, Scopes: &[]string{"events:read"}, Actor: operator})
+			w.apply(state.UpdateKey{KeyID: c.maker.id, Scopes: &[]string{"events:read"}, Actor: asOperator})
 		}, scopes, "events:read"},
 		{name: "maker's user disabled", credentials: keys, change: func(c company) { w.apply(state.SetUserDisabled{UserID: c.owner, Disabled: true}) }},
 		{name: "session ended", credentials: tokens, change: func(c company) { w.apply(state.EndSession{SessionID: c.session, UserID: c.member}) }},
 		{name: "user disabled", credentials: tokens, change: func(c company) { w.apply(state.SetUserDisabled{UserID: c.member, Disabled: true}) }},
 		{name: "user deleted", credentials: tokens, change: func(c company) { w.apply(state.DeleteUser{UserID: c.member, PasswordHash: "hash"}) }},
 		{name: "member removed", credentials: tokens[:1], change: func(c company) {
-			w.apply(state.RemoveMember{OrganizationID: c.org, UserID: c.member, Actor: operator})
+			w.apply(state.RemoveMember{OrganizationID: c.org, UserID: c.member, Actor: asOperator})
 		}},
 		{name: "organization deleted", credentials: all[:3], change: func(c company) {
 			w.apply(state.DeleteOrg{OrganizationID: c.org, Actor: asOwner(c.owner)})
@@ -127,22 +127,22 @@ func TestRemember_OtherChangesCostNoLookUp(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, nil)
 	c, other := w.company(), w.company()
-	w.apply(state.UpdateKey{KeyID: c.key.id, Metadata: new(state.NewMetadata(map[string]string{"a": "b"})), Actor: operator})
+	w.apply(state.UpdateKey{KeyID: c.key.id, Metadata: new(state.NewMetadata(map[string]string{"a": "b"})), Actor: asOperator})
 	keys := []string{c.maker.secret, c.key.secret}
 	tokens := []string{c.credentials["key's token"], c.credentials["member's token"], c.credentials["personal token"]}
 	if n := w.lookUps(append(keys, tokens...)...); n != 5 {
 		t.Fatalf("%d look-ups for five new credentials", n)
 	}
 	for _, change := range []state.Command{
-		state.RevokeKey{KeyID: w.key(c.org, c.owner).id, Actor: operator},
-		state.RevokeKey{KeyID: w.key(c.org, c.maker.id).id, Actor: operator},
-		state.UpdateKey{KeyID: c.key.id, Name: new("renamed"), Actor: operator},
+		state.RevokeKey{KeyID: w.key(c.org, c.owner).id, Actor: asOperator},
+		state.RevokeKey{KeyID: w.key(c.org, c.maker.id).id, Actor: asOperator},
+		state.UpdateKey{KeyID: c.key.id, Name: new("renamed"), Actor: asOperator},
 		state.EndSession{SessionID: w.session(c.member, c.org).id, UserID: c.member},
 		state.SetPassword{UserID: c.owner, OldHash: "hash", NewHash: "new"},
 		state.DenyToken{Denial: state.Denial{Issuer: "https://id.example", Subject: c.member}},
 		joining(other.org, c.owner),
 		state.SetPlan{OrganizationID: other.org, Plan: "pro"},
-		state.RevokeKey{KeyID: other.maker.id, Actor: operator},
+		state.RevokeKey{KeyID: other.maker.id, Actor: asOperator},
 		state.SetUserDisabled{UserID: other.member, Disabled: true},
 		state.DeleteOrg{OrganizationID: other.org, Actor: asOwner(other.owner)},
 		state.DeleteUser{UserID: other.owner, PasswordHash: "hash"},

@@ -18,7 +18,7 @@ import (
 // The limits of a world, per minute.
 const basicLimit, proLimit = 100_000, 200_000
 
-var operator = state.Actor{Operator: true}
+var asOperator = state.Actor{Operator: true}
 
 // world is a server whose state changes only by commands. The Put methods of authtest.Cluster would empty the cache.
 type world struct {
@@ -111,7 +111,7 @@ func (w *world) team(owner string, members ...string) string {
 }
 
 func joining(org, user string) state.AddMember {
-	return state.AddMember{Membership: state.Membership{OrganizationID: org, UserID: user, Role: state.RoleMember}, Actor: operator}
+	return state.AddMember{Membership: state.Membership{OrganizationID: org, UserID: user, Role: state.RoleMember}, Actor: asOperator}
 }
 
 // signingIn returns the command that makes a new session.
@@ -143,7 +143,7 @@ func (w *world) keyCreation(org, maker string) (state.CreateKey, string) {
 		k.RateLimit, k.RateWindow = parent.RateLimit, parent.RateWindow
 		return state.CreateKey{Key: k, Actor: state.Actor{KeyID: maker, Scopes: []string{"api-keys:manage"}}}, secret
 	}
-	return state.CreateKey{Key: k, Actor: operator}, secret
+	return state.CreateKey{Key: k, Actor: asOperator}, secret
 }
 
 func (w *world) key(org, maker string) held {

@@ -5,11 +5,12 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
 	"sluice/limiter"
 )
 
 // waiting reports every decision as one that waited.
-type waiting struct{ authapi.Limits }
+type waiting struct{ policy.Limits }
 
 func (w waiting) Take(charges []limiter.Charge, verdicts []limiter.Verdict) limiter.Outcome {
 	o := w.Limits.Take(charges, verdicts)

@@ -9,6 +9,8 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/authapi/edge"
+	"sluice/authapi/policy/route"
 )
 
 const (
@@ -52,14 +54,14 @@ func TestDiscovery_WithoutIssuers(t *testing.T) {
 }
 
 // newResource returns a gateway with two issuers, whose routes need a credential.
-func newResource(t *testing.T, change func(*authapi.Config, *authapi.Route)) (e *apitest.API, issuers string) {
+func newResource(t *testing.T, change func(*authapi.Config, *route.Route)) (e *apitest.API, issuers string) {
 	t.Helper()
 	first, second := issuertest.Start(t, issuertest.Auth0), issuertest.Start(t, issuertest.Okta)
-	return apitest.StartGateway(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "the application") }, func(c *authapi.Config, r *authapi.Route) {
+	return apitest.StartGateway(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "the application") }, func(c *authapi.Config, r *route.Route) {
 		apitest.TrustIssuer(c, first)
 		apitest.TrustIssuer(c, second)
 		c.PublicURL, c.APIHosts = "https://api.example.com", []string{"api.example.com", "127.0.0.1"}
-		r.PathPrefix, r.Rules = "/mcp", []authapi.RouteRule{{Methods: []string{"*"}, Scopes: []string{"events:read"}}}
+		r.PathPrefix, r.Rules = "/mcp", []route.RouteRule{{Methods: []string{"*"}, Scopes: []string{"events:read"}}}
 		hosted := *r
 		hosted.Name, hosted.Host = "hosted", "tools.example.com"
 		c.Routes = append(c.Routes, hosted)
@@ -75,9 +77,9 @@ func metadataURL(challenge string) string {
 
 func TestResourceMetadata_IsOfTheURLThatWasCalled(t *testing.T) {
 	t.Parallel()
-	direct, _ := newResource(t, func(*authapi.Config, *authapi.Route) {})
-	unnamed, _ := newResource(t, func(c *authapi.Config, _ *authapi.Route) { c.PublicURL = "" })
-	proxied, issuers := newResource(t, func(c *authapi.Config, _ *authapi.Route) { apitest.TrustLoopback(c) })
+	direct, _ := newResource(t, func(*authapi.Config, *route.Route) {})
+	unnamed, _ := newResource(t, func(c *authapi.Config, _ *route.Route) { c.PublicURL = "" })
+	proxied, issuers := newResource(t, func(c *authapi.Config, _ *route.Route) { apitest.TrustLoopback(c) })
 	forwarded := func(host string) []string { return []string{"X-Forwarded-Host", host, "X-Forwarded-Proto", "http"} }
 	for _, c := range []struct {
 		e       *apitest.API
@@ -116,9 +118,9 @@ func TestResourceMetadata_IsOfTheURLThatWasCalled(t *testing.T) {
 
 func TestResourceMetadata_IsLinkedWithoutAnotherIssuer(t *testing.T) {
 	t.Parallel()
-	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, _ *authapi.Route) {
+	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, _ *route.Route) {
 		c.PublicURL = "https://api.example.com"
-		c.Routes = []authapi.Route{{Name: "metadata", PathPrefix: resourceDocument, Rules: []authapi.RouteRule{{Methods: []string{"GET"}, Anonymous: true}}}}
+		c.Routes = []route.Route{{Name: "metadata", PathPrefix: resourceDocument, Rules: []route.RouteRule{{Methods: []string{"GET"}, Anonymous: true}}}}
 	})
 	challenge := e.Do("POST", "/api/v1/events", "", "Host", "api.example.com").Header.Get("WWW-Authenticate")
 	if got, want := metadataURL(challenge), "https://api.example.com"+resourceDocument+"/api/v1/events"; got != want {
@@ -128,7 +130,7 @@ func TestResourceMetadata_IsLinkedWithoutAnotherIssuer(t *testing.T) {
 
 func TestResourceMetadata_InEveryDialect(t *testing.T) {
 	t.Parallel()
-	e, _ := newResource(t, func(c *authapi.Config, _ *authapi.Route) { apitest.TrustLoopback(c) })
+	e, _ := newResource(t, func(c *authapi.Config, _ *route.Route) { apitest.TrustLoopback(c) })
 	const app, own = "http://app.example:8000" + resourceDocument, "https://api.example.com" + resourceDocument
 	forwarded := func(host, uri string) []string {
 		return []string{"X-Forwarded-Method", "GET", "X-Forwarded-Proto", "http", "X-Forwarded-Host", host, "X-Forwarded-Uri", uri}
@@ -153,7 +155,7 @@ func TestResourceMetadata_InEveryDialect(t *testing.T) {
 		}
 	}
 	got := ""
-	for _, h := range e.Server.CheckDescribed(&authapi.Description{Method: "GET", Scheme: "http", Host: "app.example:8000", Path: "/mcp?x=1"}).Headers {
+	for _, h := range e.Server.CheckDescribed(&edge.Description{Method: "GET", Scheme: "http", Host: "app.example:8000", Path: "/mcp?x=1"}).Headers {
 		if strings.EqualFold(h.Name, "WWW-Authenticate") {
 			got = metadataURL(h.Value)
 		}
@@ -172,7 +174,7 @@ func TestDiscovery_GivesWayToRoutes(t *testing.T) {
 		}
 		return a
 	}
-	e, _ := newResource(t, func(c *authapi.Config, r *authapi.Route) { c.APIHosts, r.PathPrefix = nil, "/" })
+	e, _ := newResource(t, func(c *authapi.Config, r *route.Route) { c.APIHosts, r.PathPrefix = nil, "/" })
 	for _, path := range []string{openIDDocument, resourceDocument, resourceDocument + "/mcp"} {
 		if a := get(e, path, "X-API-Key: "+e.PutKey(nil, "*")+"\r\n"); a.Body != "the application" {
 			t.Errorf("%s: %d %s", path, a.Status, a.Body)
@@ -182,15 +184,15 @@ func TestDiscovery_GivesWayToRoutes(t *testing.T) {
 		t.Errorf("%d names a document that Sluice does not serve: %s", a.Status, a.Header.Get("WWW-Authenticate"))
 	}
 
-	e, _ = newResource(t, func(_ *authapi.Config, r *authapi.Route) { r.PathPrefix = "/" })
+	e, _ = newResource(t, func(_ *authapi.Config, r *route.Route) { r.PathPrefix = "/" })
 	if metadataURL(get(e, "/mcp", "").Header.Get("WWW-Authenticate")) == "" || get(e, resourceDocument+"/mcp", "").Status != 200 {
 		t.Error("the route hides the document on a host of the API")
 	}
 
 	// A route without an upstream gives the path back.
-	e, _ = newResource(t, func(c *authapi.Config, r *authapi.Route) {
+	e, _ = newResource(t, func(c *authapi.Config, r *route.Route) {
 		c.APIHosts, r.PathPrefix = nil, "/"
-		c.Routes = append(c.Routes, authapi.Route{Name: "metadata", PathPrefix: resourceDocument, Rules: []authapi.RouteRule{{Methods: []string{"GET"}, Anonymous: true}}})
+		c.Routes = append(c.Routes, route.Route{Name: "metadata", PathPrefix: resourceDocument, Rules: []route.RouteRule{{Methods: []string{"GET"}, Anonymous: true}}})
 	})
 	url := metadataURL(get(e, "/mcp", "").Header.Get("WWW-Authenticate"))
 	if url != "https://api.example.com"+resourceDocument+"/mcp" || get(e, resourceDocument+"/mcp", "").Object(t)["resource"] != "https://api.example.com/mcp" {
@@ -200,7 +202,7 @@ func TestDiscovery_GivesWayToRoutes(t *testing.T) {
 
 func TestResourceMetadata_IsNamedIfAScopeIsMissing(t *testing.T) {
 	t.Parallel()
-	e, _ := newResource(t, func(*authapi.Config, *authapi.Route) {})
+	e, _ := newResource(t, func(*authapi.Config, *route.Route) {})
 	a := e.Do("POST", "/mcp", "", "Host", "api.example.com", "X-API-Key", e.PutKey(nil, "triggers:read"))
 	e.Want(a, 403, "insufficient_scope")
 	if got := a.Header.Get("WWW-Authenticate"); metadataURL(got) != "https://api.example.com"+resourceDocument+"/mcp" {
@@ -230,7 +232,7 @@ func TestDiscovery_RespondsToPreflightsOfEveryPage(t *testing.T) {
 
 func TestResourceMetadata_BelievesTheHostsInAudience(t *testing.T) {
 	t.Parallel()
-	e, _ := newResource(t, func(c *authapi.Config, _ *authapi.Route) {
+	e, _ := newResource(t, func(c *authapi.Config, _ *route.Route) {
 		c.Issuers[1].Audience = []string{"api://forged.example", "https://MCP.example.com/mcp", "http://inside.example:8080"}
 	})
 	for host, origin := range map[string]string{
@@ -249,12 +251,12 @@ func TestResourceMetadata_BelievesTheHostsInAudience(t *testing.T) {
 
 func TestResourceMetadata_BesideARouteWithAHost(t *testing.T) {
 	t.Parallel()
-	e, _ := newResource(t, func(c *authapi.Config, r *authapi.Route) {
+	e, _ := newResource(t, func(c *authapi.Config, r *route.Route) {
 		r.Host, r.PathPrefix = "closed.example", "/"
-		everybody := []authapi.RouteRule{{Methods: []string{"GET"}, Anonymous: true}}
+		everybody := []route.RouteRule{{Methods: []string{"GET"}, Anonymous: true}}
 		c.Routes = append(c.Routes,
-			authapi.Route{Name: "open", Host: "open.example", PathPrefix: "/", Upstream: r.Upstream, Rules: everybody},
-			authapi.Route{Name: "metadata", PathPrefix: resourceDocument, Rules: everybody})
+			route.Route{Name: "open", Host: "open.example", PathPrefix: "/", Upstream: r.Upstream, Rules: everybody},
+			route.Route{Name: "metadata", PathPrefix: resourceDocument, Rules: everybody})
 	})
 	const document = resourceDocument + "/mcp"
 	challenge := e.Do("POST", "/mcp", "", "Host", "closed.example").Header.Get("WWW-Authenticate")

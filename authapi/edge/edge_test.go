@@ -9,6 +9,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/route"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -69,8 +70,8 @@ func TestCredential_AnEmptyPlaceHoldsNone(t *testing.T) {
 	t.Parallel()
 	e := apitest.Start(t, func(c *authapi.Config) {
 		apitest.TrustLoopback(c)
-		open := []authapi.RouteRule{{Methods: []string{"GET"}, Anonymous: true, Cost: 1}}
-		c.Routes = []authapi.Route{
+		open := []route.RouteRule{{Methods: []string{"GET"}, Anonymous: true, Cost: 1}}
+		c.Routes = []route.Route{
 			{Name: "usual", PathPrefix: "/usual", Rules: open},
 			{Name: "named", PathPrefix: "/named", Rules: open, Credentials: []string{"x-api-key", "authorization", "header:X-Token", "query:key"}},
 		}
@@ -167,7 +168,7 @@ func TestCredential_IgnoredKeysCatchUpWithinABound(t *testing.T) {
 func TestCredential_CatchUpFails(t *testing.T) {
 	t.Parallel()
 	e := apitest.Start(t, nil)
-	e.Cluster.SetUnavailable(authapi.ErrUnavailable)
+	e.Cluster.SetUnavailable(state.ErrUnavailable)
 	unknown, _ := apitest.NewKey()
 	a := e.Do("GET", "/api/v1/auth/verify", "", "X-API-Key", unknown)
 	e.Want(a, 503, "cluster_unavailable")

@@ -8,20 +8,24 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/authapi/edge"
+	"sluice/authapi/edge/identity"
+	"sluice/authapi/policy/route"
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
 // Applications that know other names get those, from the check and through the gateway, and a client's own copies of these and of ours stay out.
 func TestIdentityHeaders_Named(t *testing.T) {
 	t.Parallel()
-	remote, ok := authapi.IdentityPreset("remote")
+	remote, ok := identity.Preset("remote")
 	if !ok {
 		t.Fatal("no such preset")
 	}
-	custom := authapi.IdentityHeaders{Method: "x-how", User: "X-Who", Organization: "x-tenant-id", Key: "X-With", Scopes: "Remote-Rights"}
-	for _, names := range []authapi.IdentityHeaders{remote, custom} {
+	custom := identity.Headers{Method: "x-how", User: "X-Who", Organization: "x-tenant-id", Key: "X-With", Scopes: "Remote-Rights"}
+	for _, names := range []identity.Headers{remote, custom} {
 		seen := make(chan http.Header, 1)
-		e := apitest.StartGateway(t, func(_ http.ResponseWriter, r *http.Request) { seen <- r.Header.Clone() }, func(c *authapi.Config, _ *authapi.Route) { c.Identity = names })
+		e := apitest.StartGateway(t, func(_ http.ResponseWriter, r *http.Request) { seen <- r.Header.Clone() }, func(c *authapi.Config, _ *route.Route) { c.Identity = names })
 		key := e.PutKey(nil, "events:*")
 		var spoofed []string
 		for _, name := range []string{names.Method, names.User, names.Organization, names.Key, names.Scopes, "X-Auth-User", "X-Auth-Request-User", "Remote-User"} {
@@ -59,7 +63,7 @@ func TestIdentityHeaders_Named(t *testing.T) {
 // A proxy may pass on a client's copy of any name that the shipped files do not know.
 func TestIdentityHeaders_CheckRefusesForgedOnes(t *testing.T) {
 	t.Parallel()
-	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, _ *authapi.Route) {
+	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, _ *route.Route) {
 		apitest.TrustLoopback(c)
 		apitest.TrustIssuer(c, issuertest.Start(t, issuertest.Okta))
 		c.Issuers[0].Headers = map[string]string{"X-Auth-Tenant": "tenant", "X-Auth-Client": "azp"}
@@ -89,8 +93,8 @@ func TestIdentityHeaders_CheckRefusesForgedOnes(t *testing.T) {
 func TestIdentityHeaders_NamesOfUsers(t *testing.T) {
 	t.Parallel()
 	seen := make(chan http.Header, 1)
-	e := apitest.StartGateway(t, func(_ http.ResponseWriter, r *http.Request) { seen <- r.Header.Clone() }, func(c *authapi.Config, _ *authapi.Route) {
-		c.Identity, _ = authapi.IdentityPreset("remote")
+	e := apitest.StartGateway(t, func(_ http.ResponseWriter, r *http.Request) { seen <- r.Header.Clone() }, func(c *authapi.Config, _ *route.Route) {
+		c.Identity, _ = identity.Preset("remote")
 		c.Identity.User, c.Identity.Username, c.Identity.Email = "Remote-Id", "Remote-User", "X-Mail"
 	})
 	token, key := apitest.SignedIn(t, e.Server, e.Cluster), e.PutKey(nil, "events:*")
@@ -100,7 +104,7 @@ func TestIdentityHeaders_NamesOfUsers(t *testing.T) {
 		check := e.Verify(credential...)
 		e.Want(check, 200, "")
 		e.Want(e.Do("GET", "/api/v1/events", "", sent...), 200, "")
-		described := e.Server.CheckDescribed(&authapi.Description{Method: "GET", Host: "a", Path: "/api/v1/events", Headers: []authapi.HeaderPair{{Name: credential[0], Value: credential[1]}}})
+		described := e.Server.CheckDescribed(&edge.Description{Method: "GET", Host: "a", Path: "/api/v1/events", Headers: []web.HeaderPair{{Name: credential[0], Value: credential[1]}}})
 		overGRPC := http.Header{}
 		for _, h := range described.Headers {
 			overGRPC.Add(h.Name, h.Value)
@@ -149,13 +153,13 @@ func TestIdentityHeaders_NamesOfUsers(t *testing.T) {
 func TestIdentityHeaderProblem(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"X-Auth-User", "x-consumer-id", "Remote-User", "X-A"} {
-		if problem := authapi.IdentityHeaderProblem(name); problem != "" {
+		if problem := identity.NameProblem(name); problem != "" {
 			t.Errorf("%s: %s", name, problem)
 		}
 	}
 	for _, name := range []string{"", "X-", "Remote-", "Authorization", "Host", "User", "X_User", "X-User:", "X-Us er", "X-Usér", "X-Forwarded-For", "x-request-ID", "X-API-Key",
 		"X-RateLimit-Limit", "X-Original-URL", "X-Real-IP", "Remote-Addr", "X-" + strings.Repeat("a", 63)} {
-		if authapi.IdentityHeaderProblem(name) == "" {
+		if identity.NameProblem(name) == "" {
 			t.Errorf("%q may be a name", name)
 		}
 	}

@@ -18,7 +18,9 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/authapi/operator"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/limiter"
 )
 
@@ -109,7 +111,7 @@ func TestIssuers_Limits(t *testing.T) {
 		apitest.TrustIssuer(c, a)
 		apitest.TrustIssuer(c, b)
 		c.Limit.User, c.Limit.Plans = apitest.Rule(2), map[string]limiter.Rule{"free": apitest.Rule(1), "gold": apitest.Rule(3)}
-		c.Limit.Policies = []authapi.Policy{{Name: "team", By: []authapi.Dimension{authapi.ByOrganization}, Rule: apitest.Rule(4)}}
+		c.Limit.Policies = []policy.Policy{{Name: "team", By: []policy.Dimension{policy.ByOrganization}, Rule: apitest.Rule(4)}}
 	})
 	for _, tt := range []struct {
 		by     *issuertest.Issuer
@@ -270,9 +272,9 @@ func TestIssuers_Revoke(t *testing.T) {
 		c.Limit.Anonymous = apitest.Rule(1000)
 	})
 	tokens := []string{a.Token(nil), a.Token(nil), a.Opaque(nil), b.Token(issuertest.M{"jti": "7"}), apitest.SignedIn(t, e.Server, e.Cluster)}
-	step := func(r authapi.TokenRevocation, want string) {
+	step := func(r operator.TokenRevocation, want string) {
 		t.Helper()
-		_, err := e.Server.RevokeToken(t.Context(), authapi.Operator{}, r)
+		_, err := e.Server.RevokeToken(t.Context(), operator.Operator{}, r)
 		var got []int
 		for _, token := range tokens {
 			got = append(got, e.VerifyBearer(token).Status)
@@ -281,19 +283,19 @@ func TestIssuers_Revoke(t *testing.T) {
 			t.Fatalf("got %v, %v; want %s", got, err, want)
 		}
 	}
-	step(authapi.TokenRevocation{Issuer: a.Name, TokenID: "7"}, "[200 200 200 200 200]")
-	step(authapi.TokenRevocation{Issuer: a.Name, Subject: "alice"}, "[401 401 401 200 200]")
-	step(authapi.TokenRevocation{Token: tokens[0]}, "[401 401 401 200 200]")
-	step(authapi.TokenRevocation{Issuer: a.Name, Subject: "alice", Undo: true}, "[401 200 200 200 200]")
-	step(authapi.TokenRevocation{Issuer: b.Name, TokenID: "7", Seconds: 60}, "[401 200 200 401 200]")
+	step(operator.TokenRevocation{Issuer: a.Name, TokenID: "7"}, "[200 200 200 200 200]")
+	step(operator.TokenRevocation{Issuer: a.Name, Subject: "alice"}, "[401 401 401 200 200]")
+	step(operator.TokenRevocation{Token: tokens[0]}, "[401 401 401 200 200]")
+	step(operator.TokenRevocation{Issuer: a.Name, Subject: "alice", Undo: true}, "[401 200 200 200 200]")
+	step(operator.TokenRevocation{Issuer: b.Name, TokenID: "7", Seconds: 60}, "[401 200 200 401 200]")
 	e.Clock.Advance(time.Minute)
-	step(authapi.TokenRevocation{Token: tokens[2]}, "[401 200 401 200 200]")
-	step(authapi.TokenRevocation{Token: tokens[4]}, "[401 200 401 200 401]")
-	for _, r := range []authapi.TokenRevocation{
+	step(operator.TokenRevocation{Token: tokens[2]}, "[401 200 401 200 200]")
+	step(operator.TokenRevocation{Token: tokens[4]}, "[401 200 401 200 401]")
+	for _, r := range []operator.TokenRevocation{
 		{}, {Token: "x"}, {Token: e.PutKey(nil, "*")}, {Token: tokens[1], Undo: true}, {Issuer: "typo", Subject: "alice"}, {Issuer: a.Name, Subject: "a\x00"},
 		{Issuer: a.Name, Subject: "a", TokenID: "b"}, {Issuer: a.Name, Subject: "a", Seconds: -1},
 	} {
-		if _, err := e.Server.RevokeToken(t.Context(), authapi.Operator{}, r); err == nil || !strings.HasPrefix(err.Error(), "422") {
+		if _, err := e.Server.RevokeToken(t.Context(), operator.Operator{}, r); err == nil || !strings.HasPrefix(err.Error(), "422") {
 			t.Errorf("%+v: %v, want a 422", r, err)
 		}
 	}
@@ -316,7 +318,7 @@ func TestIssuers_WebSockets(t *testing.T) {
 	i := issuertest.Start(t, issuertest.Okta)
 	i.Publish("second", i.Key, nil)
 	var cfg *authapi.Config
-	e, _ := apitest.StartSocketGateway(t, func(c *authapi.Config, _ *authapi.Route) {
+	e, _ := apitest.StartSocketGateway(t, func(c *authapi.Config, _ *route.Route) {
 		apitest.TrustIssuer(c, i)
 		cfg, c.Issuers[0].RefreshInterval = c, time.Second
 	})
@@ -333,7 +335,7 @@ func TestIssuers_WebSockets(t *testing.T) {
 	opaque, jwt := i.Opaque(nil), i.Token(nil)
 	stays, inactive, revoked := dial(i.Opaque(nil)), dial(opaque), dial(jwt)
 	rotated := dial(i.Sign("RS256", i.Key, issuertest.M{"kid": "second"}, i.JSON(i.Claims(nil))))
-	if _, err := e.Server.RevokeToken(ctx, authapi.Operator{}, authapi.TokenRevocation{Token: jwt}); err != nil {
+	if _, err := e.Server.RevokeToken(ctx, operator.Operator{}, operator.TokenRevocation{Token: jwt}); err != nil {
 		t.Fatal(err)
 	}
 	apitest.WantEnd(t, revoked, "revoked")
@@ -356,10 +358,10 @@ func TestIssuers_PlansCookiesAndIntrospectors(t *testing.T) {
 	t.Parallel()
 	i := issuertest.Start(t, issuertest.Okta)
 	for _, introspector := range []string{"org_1", "org_2"} {
-		e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *authapi.Route) {
+		e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *route.Route) {
 			apitest.TrustIssuer(c, i)
 			c.Auth.Introspectors, c.Auth.CookieSessions, c.Limit.Plans = []string{introspector}, true, map[string]limiter.Rule{"gold": apitest.Rule(100)}
-			r.Cookies, r.Rules = true, []authapi.RouteRule{{Methods: []string{"*"}, Plans: []string{"gold"}}}
+			r.Cookies, r.Rules = true, []route.RouteRule{{Methods: []string{"*"}, Plans: []string{"gold"}}}
 		})
 		e.Want(e.Do("GET", "/api/v1/events", "", "Authorization", "Bearer "+i.Token(issuertest.M{"plan": nil})), 403, "forbidden")
 		for _, token := range []string{i.Token(issuertest.M{"org": "org_1"}), i.Opaque(nil)} {
@@ -378,9 +380,9 @@ func TestIssuers_OwnCredentialsLackTheirScopes(t *testing.T) {
 	i := issuertest.Start(t, issuertest.Okta)
 	for scope, status := range map[string]int{"Orders.Admin": 403, "read:orders": 403, "events": 403, "events:write": 200, "*": 200} {
 		var cfg *authapi.Config
-		e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *authapi.Route) {
+		e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *route.Route) {
 			apitest.TrustIssuer(c, i)
-			cfg, r.Rules = c, []authapi.RouteRule{{Methods: []string{"GET"}, Scopes: []string{scope}}, {Methods: []string{"POST"}, Scopes: []string{"events:read"}}}
+			cfg, r.Rules = c, []route.RouteRule{{Methods: []string{"GET"}, Scopes: []string{scope}}, {Methods: []string{"POST"}, Scopes: []string{"events:read"}}}
 		})
 		own, live := []string{apitest.SignedIn(t, e.Server, e.Cluster), e.PutKey(nil, "*")}, cfg.Live()
 		want := func(status int, credentials ...string) {
@@ -411,7 +413,7 @@ func TestIssuers_WebSocketWithoutExpEndsInAnOutage(t *testing.T) {
 	t.Parallel()
 	i := issuertest.Start(t, issuertest.Okta)
 	var ahead atomic.Int64
-	e, _ := apitest.StartSocketGateway(t, func(c *authapi.Config, _ *authapi.Route) {
+	e, _ := apitest.StartSocketGateway(t, func(c *authapi.Config, _ *route.Route) {
 		c.Clock = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
 		apitest.TrustIssuer(c, i)
 	})

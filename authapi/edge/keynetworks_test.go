@@ -10,6 +10,9 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/edge"
+	"sluice/authapi/policy/route"
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -21,7 +24,7 @@ func TestKeyNetworks_AgreeWithThoseOfARoute(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	seen := map[string]int{}
 	for _, trusted := range []state.Networks{"", "127.0.0.0/8", "127.0.0.1/32 10.0.0.6/32"} {
-		e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *authapi.Route) {
+		e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *route.Route) {
 			c.TrustedProxies, c.Auth.Introspectors = trusted.Prefixes(), []string{"org_1"}
 			staff := *r
 			staff.Name, staff.PathPrefix, staff.AllowedNetworks = "staff", "/staff", state.Networks(networks).Prefixes()
@@ -84,7 +87,7 @@ func TestPassesTCP_OnlyAPROXYHeaderMakesASenderTrusted(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *authapi.Route) {
+			e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *route.Route) {
 				c.TrustedProxies = slices.Concat(oneNetwork("127.0.0.0/8"), oneNetwork("10.0.0.6/32"))
 				c.PassesTCP, c.ProxyProtocol = true, tt.proxyHeader != ""
 				r.AllowedNetworks = slices.Concat(oneNetwork("127.0.0.0/8"), oneNetwork("198.51.100.0/24"))
@@ -94,9 +97,9 @@ func TestPassesTCP_OnlyAPROXYHeaderMakesASenderTrusted(t *testing.T) {
 				t.Errorf("got %d %s and %v, want %d", a.Status, a.Body, err, tt.want)
 			}
 			// Envoy asks at another listener, and has read the request itself.
-			check := e.Server.CheckDescribed(&authapi.Description{
+			check := e.Server.CheckDescribed(&edge.Description{
 				Method: "GET", Host: "a.example", Path: "/api/v1/events", Source: netip.MustParseAddr("10.0.0.6"),
-				Headers: []authapi.HeaderPair{{Name: "x-forwarded-for", Value: "198.51.100.7"}},
+				Headers: []web.HeaderPair{{Name: "x-forwarded-for", Value: "198.51.100.7"}},
 			})
 			if check.Status != http.StatusOK {
 				t.Errorf("a check over gRPC: got %d %s", check.Status, check.Body)

@@ -9,6 +9,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -24,7 +25,7 @@ func spentFrom(a apitest.Answer) string {
 func TestRoutes_SpendWhatTheirLayerSays(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
-		c.Limit.Policies = []authapi.Policy{
+		c.Limit.Policies = []policy.Policy{
 			apitest.PolicyBy("shared", apitest.Rule(1e6), "organization"), apitest.PolicyBy("address", apitest.Rule(1e6), "address"), apitest.PolicyBy("address-day", apitest.Daily(1e6), "address"),
 		}
 	})
@@ -57,14 +58,14 @@ func TestRoutes_SpendWhatTheirLayerSays(t *testing.T) {
 
 func TestManaging_WorksWhenTheQuotaIsUsedUp(t *testing.T) {
 	t.Parallel()
-	sold := func(r limiter.Rule, by ...authapi.Dimension) func(*authapi.LimitConfig) {
-		return func(c *authapi.LimitConfig) { c.Policies = []authapi.Policy{apitest.PolicyBy("sold", r, by...)} }
+	sold := func(r limiter.Rule, by ...policy.Dimension) func(*policy.LimitConfig) {
+		return func(c *policy.LimitConfig) { c.Policies = []policy.Policy{apitest.PolicyBy("sold", r, by...)} }
 	}
-	plan := func(r limiter.Rule) func(*authapi.LimitConfig) {
-		return func(c *authapi.LimitConfig) { c.Plans = map[string]limiter.Rule{"sold": r} }
+	plan := func(r limiter.Rule) func(*policy.LimitConfig) {
+		return func(c *policy.LimitConfig) { c.Plans = map[string]limiter.Rule{"sold": r} }
 	}
 	for name, tc := range map[string]struct {
-		limits      func(*authapi.LimitConfig)
+		limits      func(*policy.LimitConfig)
 		own         object
 		keys, users int // how many requests pass; -1 for all
 	}{
@@ -78,10 +79,10 @@ func TestManaging_WorksWhenTheQuotaIsUsedUp(t *testing.T) {
 		"plan":                   {plan(apitest.Daily(2)), nil, 2, 2},
 		"plan of 0":              {plan(apitest.Rule(0)), nil, 0, 0},
 		"plan as a ceiling":      {plan(apitest.Daily(2)), object{"limit": 50, "window_seconds": 60}, 2, 2},
-		"basic limits": {func(c *authapi.LimitConfig) {
+		"basic limits": {func(c *policy.LimitConfig) {
 			c.APIKey, c.User, c.SignIn = apitest.Daily(2), apitest.Daily(2), apitest.Daily(0)
 		}, nil, 2, 2},
-		"own limit":          {func(*authapi.LimitConfig) {}, object{"limit": 2, "window": "month"}, 2, -1},
+		"own limit":          {func(*policy.LimitConfig) {}, object{"limit": 2, "window": "month"}, 2, -1},
 		"own limit and plan": {plan(apitest.Daily(9)), object{"limit": 2, "window": "month"}, 2, 9},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -136,7 +137,7 @@ func TestManaging_WorksWhenTheQuotaIsUsedUp(t *testing.T) {
 func TestManaging_AnAddressWithoutQuotaCanRenewAndRevoke(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
-		c.Limit.Policies = []authapi.Policy{apitest.PolicyBy("sold", apitest.Daily(1), "address")}
+		c.Limit.Policies = []policy.Policy{apitest.PolicyBy("sold", apitest.Daily(1), "address")}
 	})
 	p := e.Register()
 	e.Want(e.Send("POST", "/api/v1/auth/register", "", object{}), 429, "rate_limit_exceeded")
@@ -188,7 +189,7 @@ func TestManaging_HasAShortLimit(t *testing.T) {
 	}
 	e.Want(e.Send("GET", "/api/v1/auth/me", key, nil), 429, "rate_limit_exceeded")
 	subject, err := e.Server.Subject(id)
-	i := slices.IndexFunc(subject.Buckets, func(b authapi.SubjectBucket) bool { return b.Policy == "api_key.managing" })
+	i := slices.IndexFunc(subject.Buckets, func(b policy.SubjectBucket) bool { return b.Policy == "api_key.managing" })
 	if err != nil || i < 0 {
 		t.Fatalf("the key is explained as %+v, %v", subject, err)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/route"
 )
 
 func TestGateway_MisdirectedCallNamesAPIHosts(t *testing.T) {
@@ -29,9 +30,9 @@ func TestGateway_MisdirectedCallNamesAPIHosts(t *testing.T) {
 		{"GET /openapi.json", "shop.example", true, 0},
 	} {
 		log := new(logLines)
-		e := apitest.StartGateway(t, http.NotFound, func(c *authapi.Config, r *authapi.Route) {
+		e := apitest.StartGateway(t, http.NotFound, func(c *authapi.Config, r *route.Route) {
 			c.Logger, c.APIHosts = slog.New(slog.NewJSONHandler(log, nil)), []string{"auth.example"}
-			r.PathPrefix, r.Rules = "/", []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}}
+			r.PathPrefix, r.Rules = "/", []route.RouteRule{{Methods: []string{"*"}, Anonymous: true}}
 		})
 		request := tt.call + " HTTP/1.1\r\nHost: " + tt.host + "\r\nContent-Length: 0\r\n"
 		if tt.withKey {

@@ -7,6 +7,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -56,7 +58,7 @@ func TestNewKey_DoesNotWaitForTheAnonymousLimit(t *testing.T) {
 
 func TestPreflights_FollowTheHighestRateOfTheirRoute(t *testing.T) {
 	t.Parallel()
-	at := func(route string, p authapi.Policy) authapi.Policy {
+	at := func(route string, p policy.Policy) policy.Policy {
 		p.Routes = []string{route}
 		return p
 	}
@@ -64,11 +66,11 @@ func TestPreflights_FollowTheHighestRateOfTheirRoute(t *testing.T) {
 		apitest.TrustLoopback(c)
 		c.Limit.Documents, c.Limit.Anonymous, c.Limit.APIKey, c.Limit.User = apitest.Rule(2), apitest.Rule(1), apitest.Rule(1), apitest.Rule(1)
 		for _, name := range []string{"plain", "tiles", "spiky", "shadow"} {
-			c.Routes = append(c.Routes, authapi.Route{Name: name, PathPrefix: "/" + name, Rules: []authapi.RouteRule{{Methods: []string{"GET"}}}})
+			c.Routes = append(c.Routes, route.Route{Name: name, PathPrefix: "/" + name, Rules: []route.RouteRule{{Methods: []string{"GET"}}}})
 		}
 		shadow := apitest.PolicyBy("shadow", apitest.Rule(50), "key")
 		shadow.Shadow = true
-		c.Limit.Policies = []authapi.Policy{
+		c.Limit.Policies = []policy.Policy{
 			at("tiles", apitest.PolicyBy("tiles", apitest.Rule(5), "key")),
 			at("spiky", apitest.PolicyBy("spiky", limiter.Rule{Limit: 1, Window: 10, Algorithm: limiter.TokenBucket, Burst: 1}, "key")),
 			at("shadow", shadow),
@@ -139,7 +141,7 @@ func TestIPv6Prefix_SaysWhoIsOneClient(t *testing.T) {
 	} {
 		e := apitest.StartAccounts(t, func(cfg *authapi.Config) {
 			cfg.Limit.IPv6Prefix, cfg.Limit.Anonymous = c.prefix, apitest.Rule(5)
-			cfg.Limit.Policies = []authapi.Policy{apitest.PolicyBy("address", apitest.Rule(100), "address")}
+			cfg.Limit.Policies = []policy.Policy{apitest.PolicyBy("address", apitest.Rule(100), "address")}
 		})
 		e.WantLeft(e.Visit("X-Forwarded-For", c.first), 200, "anonymous=4 address=99")
 		e.WantLeft(e.Visit("X-Forwarded-For", c.same), 200, "anonymous=3 address=98")

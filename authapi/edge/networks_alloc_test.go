@@ -8,6 +8,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/authapi/policy/route"
 )
 
 func TestRouteAccess_AllocatesNothing(t *testing.T) {
@@ -15,7 +16,7 @@ func TestRouteAccess_AllocatesNothing(t *testing.T) {
 	own := hotRequests(t, func(c *authapi.Config) {
 		apitest.TrustIssuer(c, i)
 		c.TrustedProxies = oneNetwork("0.0.0.0/0")
-		c.Routes = append(c.Routes, authapi.Route{Name: "office", PathPrefix: "/office", ForwardToken: true, AllowedNetworks: oneNetwork("2001:db8::/32")})
+		c.Routes = append(c.Routes, route.Route{Name: "office", PathPrefix: "/office", ForwardToken: true, AllowedNetworks: oneNetwork("2001:db8::/32")})
 	})["jwt"]
 	token := i.Token(nil)
 	h := apitest.NewHot(t, own.Handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer "+token+

@@ -13,8 +13,11 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/authapi/edge"
 	"sluice/authapi/explain"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/requestlog"
+	"sluice/authapi/web"
 )
 
 func oneNetwork(text string) []netip.Prefix { return []netip.Prefix{netip.MustParsePrefix(text)} }
@@ -31,14 +34,14 @@ func TestAllowedNetworks_ReadAndSpendNothing(t *testing.T) {
 	const path, outside, setting = "/api/v1/events", "203.0.113.9", `routes.events.allowed_networks = ["192.0.2.0/24"]`
 	i := issuertest.Start(t, issuertest.Okta)
 	var live authapi.LiveConfig
-	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *authapi.Route) {
+	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *route.Route) {
 		apitest.TrustLoopback(c)
 		apitest.TrustIssuer(c, i)
 		c.Auth.Introspectors = []string{"org_1"}
 		r.AllowedNetworks = oneNetwork("192.0.2.0/24")
-		r.CORS = &authapi.RouteCORS{CORSConfig: authapi.CORSConfig{Origins: []string{"https://page.example"}}}
+		r.CORS = &route.RouteCORS{CORSConfig: web.CORSConfig{Origins: []string{"https://page.example"}}}
 		live = c.Live()
-		live.Routes = []authapi.Route{*r}
+		live.Routes = []route.Route{*r}
 	})
 	key, service := e.PutKey(nil, "events:read"), e.PutKey(nil, "tokens:introspect")
 	preflight := []string{"Origin", "https://page.example", "Access-Control-Request-Method", "GET"}
@@ -83,7 +86,7 @@ func TestAllowedNetworks_NoProxyPassesByItsOwnAddress(t *testing.T) {
 	t.Parallel()
 	const trustIt, nameIt = "add it to trusted_proxies", "send the client's address in X-Forwarded-For"
 	for _, trusted := range []bool{false, true} {
-		e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *authapi.Route) {
+		e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *route.Route) {
 			r.AllowedNetworks = slices.Concat(oneNetwork("127.0.0.0/8"), oneNetwork("10.0.0.0/8"), oneNetwork("198.51.100.0/24"))
 			if trusted {
 				apitest.TrustLoopback(c)
@@ -112,16 +115,16 @@ func TestAllowedNetworks_NoProxyPassesByItsOwnAddress(t *testing.T) {
 func TestAllowedNetworks_BalancersStaffAndOffices(t *testing.T) {
 	t.Parallel()
 	const path = "/api/v1/events"
-	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *authapi.Route) {
+	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *route.Route) {
 		c.TrustedProxies = slices.Concat(oneNetwork("127.0.0.0/8"), oneNetwork("10.0.0.0/8"), oneNetwork("10.0.0.6/32"))
 		c.Auth.Introspectors = []string{"org_1"}
 		r.AllowedNetworks = slices.Concat(oneNetwork("10.0.0.0/8"), oneNetwork("100.64.0.0/10"), oneNetwork("198.51.100.0/24"))
 	})
 	everyWay := func(list string) map[string]apitest.Answer {
 		answers := e.EveryWay("GET", path, "X-Forwarded-For", list)
-		grpc := e.Server.CheckDescribed(&authapi.Description{
+		grpc := e.Server.CheckDescribed(&edge.Description{
 			Method: "GET", Host: "a.example", Path: path, Source: netip.MustParseAddr("10.0.0.6"),
-			Headers: []authapi.HeaderPair{{Name: "x-forwarded-for", Value: list}},
+			Headers: []web.HeaderPair{{Name: "x-forwarded-for", Value: list}},
 		})
 		answers["gRPC"] = apitest.Answer{Status: grpc.Status, Body: string(grpc.Body)}
 		return answers
@@ -143,12 +146,12 @@ func TestRouteAccess_WebSockets(t *testing.T) {
 	t.Parallel()
 	i := issuertest.Start(t, issuertest.Okta)
 	var live authapi.LiveConfig
-	e, handshakes := apitest.StartSocketGateway(t, func(c *authapi.Config, r *authapi.Route) {
+	e, handshakes := apitest.StartSocketGateway(t, func(c *authapi.Config, r *route.Route) {
 		apitest.TrustLoopback(c)
 		apitest.TrustIssuer(c, i)
 		r.ForwardToken = true
 		live = c.Live()
-		live.Routes = []authapi.Route{*r}
+		live.Routes = []route.Route{*r}
 	})
 	open := func(client string) *websocket.Conn {
 		ctx, cancel := context.WithTimeout(t.Context(), apitest.Timeout)
@@ -178,7 +181,7 @@ func TestRouteAccess_WebSockets(t *testing.T) {
 
 func TestAllowedNetworks_TokenCheckNamesThem(t *testing.T) {
 	t.Parallel()
-	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(_ *authapi.Config, r *authapi.Route) {
+	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(_ *authapi.Config, r *route.Route) {
 		r.AllowedNetworks = oneNetwork("192.0.2.0/24")
 	})
 	report, err := e.Server.CheckCredential(e.PutKey(nil, "events:read"))

@@ -7,12 +7,13 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/cluster"
 	"sluice/raftfsm/state"
 )
 
 // countedState counts what looking a key up costs.
 type countedState struct {
-	authapi.State
+	cluster.State
 	lookups atomic.Int64
 }
 

@@ -7,6 +7,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/authapi/policy/route"
 	"sluice/raftfsm/state"
 )
 
@@ -48,7 +49,7 @@ func TestOpaque_RefusalSaysWhereATokenBelongs(t *testing.T) {
 	e := apitest.Start(t, func(c *authapi.Config) {
 		apitest.TrustLoopback(c)
 		apitest.TrustIssuer(c, i)
-		c.Routes = []authapi.Route{
+		c.Routes = []route.Route{
 			{PathPrefix: "/usual"}, {PathPrefix: "/query", Credentials: []string{"query:t"}},
 			{PathPrefix: "/both", Credentials: []string{"query:t", "scheme:Bearer"}}, {PathPrefix: "/named", Credentials: []string{"header:x-token"}},
 		}

@@ -15,6 +15,8 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
+	"sluice/authapi/ratelimit"
 	"sluice/authapi/requestlog"
 	"sluice/raftfsm/state"
 )
@@ -45,9 +47,9 @@ func recorded(e *apitest.API) func(n int) []requestlog.Record {
 
 func TestRecord_IsAlikeOnEveryWay(t *testing.T) {
 	t.Parallel()
-	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, _ *authapi.Route) {
+	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, _ *route.Route) {
 		apitest.TrustLoopback(c)
-		c.Limit.Policies = []authapi.Policy{apitest.PolicyBy("hourly", apitest.Window(25, 86400), authapi.ByKey)}
+		c.Limit.Policies = []policy.Policy{apitest.PolicyBy("hourly", apitest.Window(25, 86400), policy.ByKey)}
 	})
 	var id string
 	key := e.PutKey(func(k *state.APIKey) { k.Owner, id = "acme", k.ID }, "events:write")
@@ -77,7 +79,7 @@ func TestRecord_OfOtherResponses(t *testing.T) {
 			w.(http.Flusher).Flush()
 			panic(http.ErrAbortHandler)
 		}
-	}, func(_ *authapi.Config, r *authapi.Route) { r.MaxBodyBytes = 4 })
+	}, func(_ *authapi.Config, r *route.Route) { r.MaxBodyBytes = 4 })
 	var revokedID string
 	key, revoked := e.PutKey(nil, "events:write"), e.PutKey(func(k *state.APIKey) { k.RevokedAt, revokedID = 1, k.ID })
 	next := recorded(e)
@@ -136,7 +138,7 @@ func TestRecord_OfAClientThatLeavesDuringItsBody(t *testing.T) {
 func TestRecord_OfABodyThatStalls(t *testing.T) {
 	apitest.InBubble(t, func(t *testing.T) {
 		read := func(_ http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) }
-		e := apitest.StartGateway(t, read, func(c *authapi.Config, r *authapi.Route) {
+		e := apitest.StartGateway(t, read, func(c *authapi.Config, r *route.Route) {
 			apitest.TrustLoopback(c)
 			c.ReadTimeout, r.IdleTimeout = 2*time.Second, 2*time.Second
 		})
@@ -232,7 +234,7 @@ func TestRecord_OfChecks(t *testing.T) {
 		t.Errorf("the records of the check API are %+v, want the first with its cost, and the second refused", r)
 	}
 
-	e.Server.LimitDescriptors("edge", []authapi.Descriptor{{Entries: []policy.DescriptorEntry{{Key: "k", Value: "v"}}}})
+	e.Server.LimitDescriptors("edge", []ratelimit.Descriptor{{Entries: []policy.DescriptorEntry{{Key: "k", Value: "v"}}}})
 	if r := next(1)[0]; r.Status != 200 || !strings.HasSuffix(r.Path, "/ShouldRateLimit") {
 		t.Errorf("the record of Envoy's call is %+v, want a 200", r)
 	}
@@ -244,7 +246,7 @@ func TestRecord_OfChecks(t *testing.T) {
 
 func TestRecord_HasNoSecret(t *testing.T) {
 	t.Parallel()
-	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *authapi.Route) {
+	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *route.Route) {
 		apitest.TrustLoopback(c)
 		r.Credentials = []string{"x-api-key", "authorization", "query:key", "basic"}
 	})

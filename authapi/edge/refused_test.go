@@ -6,6 +6,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/route"
 )
 
 // TestRefusedRequests_ById finds each kind of refusal by the id of its response.
@@ -13,7 +14,7 @@ func TestRefusedRequests_ById(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, func(cfg *authapi.Config) {
 		cfg.Limit.Anonymous = apitest.Rule(3)
-		cfg.Routes = []authapi.Route{{Name: "events", PathPrefix: "/events", Upstream: "http://127.0.0.1:1", Rules: []authapi.RouteRule{{Methods: []string{"*"}, Scopes: []string{"events:read"}, Cost: 1}}}}
+		cfg.Routes = []route.Route{{Name: "events", PathPrefix: "/events", Upstream: "http://127.0.0.1:1", Rules: []route.RouteRule{{Methods: []string{"*"}, Scopes: []string{"events:read"}, Cost: 1}}}}
 	})
 	from := func(n int) string { return fmt.Sprintf("198.51.100.%d", n) }
 	register := e.Do("POST", "/api/v1/auth/register", apitest.Encode(object{"username": "ada", "email": "ada@example.com", "password": apitest.GoodPassword}), "Content-Type", "application/json",

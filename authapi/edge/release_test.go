@@ -7,12 +7,12 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/cluster"
 	"sluice/limiter/longtest"
 )
 
-var fullDisk = authapi.HealthCheck{Name: "storage", Err: errors.New("full")}
+var fullDisk = cluster.HealthCheck{Name: "storage", Err: errors.New("full")}
 
 // begin sends a GET, and returns the response before its body.
 func (w *wire) begin(path string) *http.Response {
@@ -90,7 +90,7 @@ func TestStaleNode_KeepsYoungConnections_Long(t *testing.T) {
 	t.Parallel()
 	stale, electing := apitest.StartRealTime(t, nil), apitest.StartRealTime(t, nil)
 	stale.Cluster.Stale.Store(true)
-	electing.Cluster.SetHealth(authapi.HealthCheck{Name: "leader", Err: errors.New("no leader known"), Electing: true})
+	electing.Cluster.SetHealth(cluster.HealthCheck{Name: "leader", Err: errors.New("no leader known"), Electing: true})
 	kept := dialWire(electing)
 	io.Copy(io.Discard, kept.begin("/livez").Body)
 	began := time.Now()

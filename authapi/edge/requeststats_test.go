@@ -7,6 +7,9 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/edge"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 )
 
 func requests(srv *authapi.Server, route, status string) uint64 {
@@ -22,7 +25,7 @@ func requests(srv *authapi.Server, route, status string) uint64 {
 func timed(t *testing.T, srv *authapi.Server, group string) (n uint64, sum time.Duration) {
 	t.Helper()
 	all := srv.RequestDurations()
-	i := slices.IndexFunc(all, func(d authapi.RequestDurations) bool { return d.Group == group })
+	i := slices.IndexFunc(all, func(d edge.RequestDurations) bool { return d.Group == group })
 	if i < 0 {
 		t.Fatalf("no group %q", group)
 	}
@@ -79,8 +82,8 @@ func TestRequests_ConfiguredRoutes(t *testing.T) {
 	t.Parallel()
 	e := apitest.Start(t, apitest.AddRoutes)
 	before := e.Server.Requests()
-	live := authapi.LiveConfig{Limit: authapi.DefaultLimits(), Routes: []authapi.Route{{
-		Name: "reports", PathPrefix: "/reports", Upstream: "http://127.0.0.1:9", Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}},
+	live := authapi.LiveConfig{Limit: policy.DefaultLimits(), Routes: []route.Route{{
+		Name: "reports", PathPrefix: "/reports", Upstream: "http://127.0.0.1:9", Rules: []route.RouteRule{{Methods: []string{"*"}, Anonymous: true}},
 	}}}
 	if err := e.Server.SetLive(live); err != nil {
 		t.Fatal(err)

@@ -5,8 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi"
 	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/authapi/issuer"
+	"sluice/authapi/policy/route"
 )
 
 // This file generates settings and tokens, and decides requests as the manual says. require_random_test.go compares a server with it.
@@ -51,18 +52,18 @@ type modelCaller struct {
 
 // accessModel is one version of the settings.
 type accessModel struct {
-	issuers []authapi.Issuer
-	rules   map[string][]authapi.RouteRule // by route
+	issuers []issuer.Settings
+	rules   map[string][]route.RouteRule // by route
 }
 
-func (m *accessModel) issuerOf(c *modelCaller) authapi.Issuer {
-	if i := slices.IndexFunc(m.issuers, func(s authapi.Issuer) bool { return s.Issuer == c.issuer }); i >= 0 {
+func (m *accessModel) issuerOf(c *modelCaller) issuer.Settings {
+	if i := slices.IndexFunc(m.issuers, func(s issuer.Settings) bool { return s.Issuer == c.issuer }); i >= 0 {
 		return m.issuers[i]
 	}
-	return authapi.Issuer{}
+	return issuer.Settings{}
 }
 
-func (m *accessModel) rulesOf(route string, methods []string) (rules []authapi.RouteRule) {
+func (m *accessModel) rulesOf(route string, methods []string) (rules []route.RouteRule) {
 	for i, rule := range m.rules[route] {
 		if slices.Contains(methods, modelMethods[i]) {
 			rules = append(rules, rule)
@@ -157,8 +158,8 @@ func someOf(r *rand.Rand, list []string) []string {
 }
 
 // randomModel returns settings whose rules use these claims.
-func randomModel(r *rand.Rand, issuers []authapi.Issuer, claims []string) *accessModel {
-	m := &accessModel{rules: map[string][]authapi.RouteRule{}}
+func randomModel(r *rand.Rand, issuers []issuer.Settings, claims []string) *accessModel {
+	m := &accessModel{rules: map[string][]route.RouteRule{}}
 	for _, s := range issuers {
 		s.Audience = modelAudiences
 		if r.IntN(6) == 0 && s.Introspection.URL == "" { // an address may send only a few invalid opaque tokens
@@ -170,14 +171,14 @@ func randomModel(r *rand.Rand, issuers []authapi.Issuer, claims []string) *acces
 		})
 		m.issuers = append(m.issuers, s)
 	}
-	for _, route := range modelRoutes {
+	for _, entry := range modelRoutes {
 		for _, method := range []string{"GET", "POST", "*"} {
-			rule := authapi.RouteRule{Methods: []string{method}, Scopes: anyOf(r, [][]string{nil, {"events:read"}})}
+			rule := route.RouteRule{Methods: []string{method}, Scopes: anyOf(r, [][]string{nil, {"events:read"}})}
 			for range anyOf(r, []int{0, 0, 1, 4, 8}) {
 				rule.Require = append(rule.Require, m.randomTable(r, claims))
 			}
 			rule.Anonymous = rule.Require == nil && r.IntN(4) == 0
-			m.rules[route] = append(m.rules[route], rule)
+			m.rules[entry] = append(m.rules[entry], rule)
 		}
 	}
 	return m
@@ -201,7 +202,7 @@ func (m *accessModel) randomTable(r *rand.Rand, claims []string) claimTable {
 }
 
 // randomCaller returns a token of the issuer i, whose settings are s.
-func randomCaller(r *rand.Rand, i *issuertest.Issuer, s authapi.Issuer) *modelCaller {
+func randomCaller(r *rand.Rand, i *issuertest.Issuer, s issuer.Settings) *modelCaller {
 	c := &modelCaller{issuer: i.Name, opaque: s.Introspection.URL != "" && r.IntN(3) > 0, scoped: r.IntN(4) > 0}
 	c.claims = claimTable{"iss": {i.Name}, "aud": append(someOf(r, modelAudiences), "not-configured")}
 	sent := issuertest.M{"aud": modelAudiences}

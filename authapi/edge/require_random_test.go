@@ -13,6 +13,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/authapi/issuer"
 )
 
 var accessSeeds = flag.Uint64("access-seeds", 2, "how many seeds TestRequire_EveryWayAgreesWithAModel runs")
@@ -48,7 +49,7 @@ func TestRequire_EveryWayAgreesWithAModel(t *testing.T) {
 type accessWorld struct {
 	*accessServer
 	rand        *rand.Rand
-	issuers     []authapi.Issuer
+	issuers     []issuer.Settings
 	callers     []*modelCaller
 	model       *accessModel
 	connections []modelConnection

@@ -11,6 +11,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/route"
 )
 
 // accessServer is a gateway before an application with WebSockets and event streams.
@@ -22,7 +23,7 @@ type accessServer struct {
 
 func startAccess(t *testing.T, change func(*authapi.Config)) *accessServer {
 	var cfg *authapi.Config
-	e := apitest.StartGateway(t, serveStreams, func(c *authapi.Config, _ *authapi.Route) {
+	e := apitest.StartGateway(t, serveStreams, func(c *authapi.Config, _ *route.Route) {
 		apitest.TrustLoopback(c)
 		c.Limit.Anonymous, c.Limit.APIKey, c.Limit.User = apitest.Rule(1e6), apitest.Rule(1e6), apitest.Rule(1e6)
 		cfg, c.RoutesDefaultAllow, c.Auth.Introspectors = c, true, []string{"org_1"}
@@ -46,7 +47,7 @@ func serveStreams(w http.ResponseWriter, r *http.Request) {
 }
 
 // apply puts s.live into force, with a route for each entry of rules. A route's name is its path.
-func (s *accessServer) apply(rules map[string][]authapi.RouteRule) {
+func (s *accessServer) apply(rules map[string][]route.RouteRule) {
 	s.live.Routes = s.live.Routes[:1:1]
 	for name, list := range rules {
 		r := s.live.Routes[0]

@@ -12,14 +12,15 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/authapi/edge"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/refusal"
 )
 
-type rulesByRoute = map[string][]authapi.RouteRule
+type rulesByRoute = map[string][]route.RouteRule
 
 // requiring returns one rule for all methods.
-func requiring(tables ...claimTable) []authapi.RouteRule {
-	return []authapi.RouteRule{{Methods: []string{"*"}, Require: tables}}
+func requiring(tables ...claimTable) []route.RouteRule {
+	return []route.RouteRule{{Methods: []string{"*"}, Require: tables}}
 }
 
 func TestRequire_TokenForOtherRoutesSpendsNothing(t *testing.T) {
@@ -112,7 +113,7 @@ func TestRequire_CheckWithoutAMethodNeedsEqualRules(t *testing.T) {
 	t.Parallel()
 	i := issuertest.Start(t, issuertest.Okta)
 	s := startAccess(t, func(c *authapi.Config) { apitest.TrustIssuer(c, i) })
-	get := authapi.RouteRule{Methods: []string{"GET"}, Require: []claimTable{{"iss": {i.Name}, "sub": {"alice"}}}}
+	get := route.RouteRule{Methods: []string{"GET"}, Require: []claimTable{{"iss": {i.Name}, "sub": {"alice"}}}}
 	for writer, want := range map[string]struct{ check, verify int }{"alice": {200, 200}, "bob": {403, 422}} {
 		s.apply(rulesByRoute{"ops": {get, requiring(claimTable{"iss": {i.Name}, "sub": {writer}})[0]}})
 		s.Want(s.Verify("X-Forwarded-Uri", "/ops", "Authorization", "Bearer "+i.Token(nil)), want.check, "")

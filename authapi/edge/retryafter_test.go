@@ -13,13 +13,14 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 )
 
 func TestRefusal_MissingCredentialOnADearRouteIs401(t *testing.T) {
 	t.Parallel()
 	e := apitest.Start(t, func(c *authapi.Config) {
 		apitest.TrustLoopback(c)
-		c.Routes = []authapi.Route{{PathPrefix: "/export", Rules: []authapi.RouteRule{{Methods: []string{"*"}, Cost: 50}}}}
+		c.Routes = []route.Route{{PathPrefix: "/export", Rules: []route.RouteRule{{Methods: []string{"*"}, Cost: 50}}}}
 	})
 	if a := e.Described("GET", "/export"); a.Status != 401 {
 		t.Errorf("%+v, want 401", a)
@@ -30,7 +31,7 @@ func TestReset_IsOfTheLaterOfTwoEmptyLimits(t *testing.T) {
 	t.Parallel()
 	e := apitest.Start(t, func(c *authapi.Config) {
 		c.Limit.APIKey = apitest.Window(1, 10)
-		c.Limit.Policies = []authapi.Policy{{Name: "short", By: []authapi.Dimension{authapi.ByKey}, Rule: apitest.Window(1, 6)}}
+		c.Limit.Policies = []policy.Policy{{Name: "short", By: []policy.Dimension{policy.ByKey}, Rule: apitest.Window(1, 6)}}
 	})
 	key := e.PutKey(nil)
 	reset, _ := strconv.ParseInt(e.Verify("X-API-Key", key).Header.Get("X-RateLimit-Reset"), 10, 64)

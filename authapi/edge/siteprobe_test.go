@@ -8,7 +8,10 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/edge"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/requestlog"
+	"sluice/authapi/web"
 )
 
 const probeID = "LBQ2YV7K4MZXW3TD6HRJ5NCFPA"
@@ -25,7 +28,7 @@ func probed(e *apitest.API, send func()) []requestlog.ProbeRecord {
 
 func TestProbe_IsRecordedOnEveryWay(t *testing.T) {
 	t.Parallel()
-	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, _ *authapi.Route) { apitest.TrustLoopback(c) })
+	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, _ *route.Route) { apitest.TrustLoopback(c) })
 	for key, want := range map[string]requestlog.ProbeRecord{
 		"":              {Admitted: true, Status: 200},
 		"sk_live_wrong": {Status: 401, Code: "invalid_credential"},
@@ -148,9 +151,9 @@ func TestProbe_NamesAnUntrustedProxy(t *testing.T) {
 	e := apitest.Start(t, nobody)
 	for list, want := range map[string]string{"192.0.2.9": "", "192.0.2.1,192.0.2.9": "192.0.2.9"} {
 		records := probed(e, func() {
-			e.Server.CheckDescribed(&authapi.Description{
+			e.Server.CheckDescribed(&edge.Description{
 				Method: "GET", Host: "a", Path: "/a" + probeQuery, Source: netip.MustParseAddr("192.0.2.9"),
-				Headers: []authapi.HeaderPair{{Name: "x-forwarded-for", Value: list}},
+				Headers: []web.HeaderPair{{Name: "x-forwarded-for", Value: list}},
 			})
 		})
 		if len(records) != 1 || records[0].UntrustedProxy != want {
@@ -162,7 +165,7 @@ func TestProbe_NamesAnUntrustedProxy(t *testing.T) {
 // A balancer removes the probe's marker with the path. The record then has the id that the client gets.
 func TestProbe_RecordsChecksWithoutAPath(t *testing.T) {
 	t.Parallel()
-	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, _ *authapi.Route) { apitest.TrustLoopback(c) })
+	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, _ *route.Route) { apitest.TrustLoopback(c) })
 	key := e.PutKey(nil)
 	var want, got []string
 	records := probed(e, func() {

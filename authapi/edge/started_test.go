@@ -9,13 +9,16 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/cluster"
 	"sluice/authapi/gubernatorpb"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
 
 // leaderlessLimits is a limiter that leaves every request undecided, for lack of a leader.
-type leaderlessLimits struct{ authapi.Limits }
+type leaderlessLimits struct{ policy.Limits }
 
 func (leaderlessLimits) Take(_ []limiter.Charge, verdicts []limiter.Verdict) limiter.Outcome {
 	for i := range verdicts {
@@ -67,13 +70,13 @@ func TestStart_ObeysTheBoundsForWaiting(t *testing.T) {
 		} {
 			t.Run(way+", "+tc.name, apitest.Bubbled(func(t *testing.T) {
 				started := make(chan struct{})
-				e := apitest.StartGateway(t, serveNothing, func(c *authapi.Config, _ *authapi.Route) {
+				e := apitest.StartGateway(t, serveNothing, func(c *authapi.Config, _ *route.Route) {
 					c.Started = started
 					if !tc.decides {
 						c.Limits = leaderlessLimits{c.Limits}
 					}
 				})
-				e.Cluster.SetHealth(authapi.HealthCheck{Name: "limiter", Err: state.ErrUnavailable})
+				e.Cluster.SetHealth(cluster.HealthCheck{Name: "limiter", Err: state.ErrUnavailable})
 				key := e.PutKey(nil, "events:read", "limits:check")
 				defer time.AfterFunc(tc.startAt, func() { close(started) }).Stop()
 				time.Sleep(tc.sendAt)

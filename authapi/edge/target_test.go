@@ -7,11 +7,12 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/route"
 )
 
 func TestGateway_OwnCallOnAnotherHostNamesAPIHosts(t *testing.T) {
 	t.Parallel()
-	e := apitest.StartGateway(t, http.NotFound, func(c *authapi.Config, r *authapi.Route) {
+	e := apitest.StartGateway(t, http.NotFound, func(c *authapi.Config, r *route.Route) {
 		c.APIHosts = []string{"auth.example"}
 		r.PathPrefix = "/"
 	})

@@ -9,6 +9,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/route"
 )
 
 func TestVerify_UnusedDescription(t *testing.T) {
@@ -127,7 +128,7 @@ func TestVerify_WithoutPath(t *testing.T) {
 		for _, mode := range []struct{ trusted, allow bool }{{false, false}, {false, true}, {true, false}, {true, true}} {
 			e := apitest.Start(t, func(c *authapi.Config) {
 				if hasRoutes {
-					c.Routes = []authapi.Route{at("", "/", anybody)}
+					c.Routes = []route.Route{at("", "/", anybody)}
 				}
 				if mode.trusted {
 					apitest.TrustLoopback(c)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/account/oauth"
 	"sluice/authapi/apitest"
 )
 
@@ -14,7 +15,7 @@ import (
 func TestUnneededCredential(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
-		c.OAuth = authapi.OAuthConfig{Providers: []authapi.OAuthProvider{{Name: authapi.ProviderGoogle, ClientID: "a", ClientSecret: "b"}}}
+		c.OAuth = oauth.Settings{Providers: []oauth.Provider{{Name: oauth.ProviderGoogle, ClientID: "a", ClientSecret: "b"}}}
 	})
 	ended, expired := e.Register(), e.Register()
 	e.Want(e.Send("POST", "/api/v1/auth/logout", ended.Token, nil), 204, "")

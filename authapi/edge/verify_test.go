@@ -13,6 +13,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/route"
 )
 
 // allowUnrouted lets a visitor pass a check that describes a request.
@@ -76,7 +77,7 @@ func TestVerify_Described(t *testing.T) {
 	e := apitest.StartRealTime(t, func(c *authapi.Config) {
 		apitest.TrustLoopback(c)
 		apitest.AddRoutes(c)
-		staff := []authapi.RouteRule{{Methods: []string{"GET"}, Scopes: []string{"admin:read", "admin:all"}}}
+		staff := []route.RouteRule{{Methods: []string{"GET"}, Scopes: []string{"admin:read", "admin:all"}}}
 		c.Routes = append(c.Routes, at("Admin.example.com", "/", staff), at("x.example", "/unused", anyKey))
 	})
 	reader, writer := e.PutKey(nil, "events:read"), e.PutKey(nil, "events:*")

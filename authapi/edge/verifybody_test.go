@@ -11,6 +11,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/route"
 )
 
 // A check never reads a body: it does not wait for one that a proxy only tells the length of.
@@ -59,9 +60,9 @@ func TestVerify_OthersKeepTheirBodies(t *testing.T) {
 	e := apitest.StartGateway(t, func(_ http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)
 		bodies <- string(b)
-	}, func(c *authapi.Config, r *authapi.Route) {
+	}, func(c *authapi.Config, r *route.Route) {
 		c.APIHosts = []string{"127.0.0.1"} // on the API's hosts, these paths are Sluice's
-		r.PathPrefix, r.Rules = "/", []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}}
+		r.PathPrefix, r.Rules = "/", []route.RouteRule{{Methods: []string{"*"}, Anonymous: true}}
 	})
 	for _, path := range []string{"/api/v1/auth/verify/other", "/api/v1/auth/verify/nginx/1", "/api/v1/auth/verify/envoys"} {
 		w := dialWire(e)

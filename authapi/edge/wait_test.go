@@ -10,6 +10,10 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/edge"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
+	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -24,8 +28,8 @@ var waitingWays = map[string]func(e *apitest.API, key string) int{
 		return e.Do("GET", "/api/v1/auth/me", "", "X-API-Key", key).Status
 	},
 	"gRPC": func(e *apitest.API, key string) int {
-		headers := []authapi.HeaderPair{{Name: "x-api-key", Value: key}}
-		return e.Server.CheckDescribed(&authapi.Description{Method: "GET", Host: "a", Path: "/api/v1/events", Headers: headers}).Status
+		headers := []web.HeaderPair{{Name: "x-api-key", Value: key}}
+		return e.Server.CheckDescribed(&edge.Description{Method: "GET", Host: "a", Path: "/api/v1/events", Headers: headers}).Status
 	},
 }
 
@@ -62,7 +66,7 @@ func TestWait_JudgesByTheRenewedState(t *testing.T) {
 
 // undecidedOnce is a limiter whose next decision is undecided, once a reason is set.
 type undecidedOnce struct {
-	authapi.Limits
+	policy.Limits
 	reason atomic.Uint32
 	cost   int64 // unless it is 0, other costs are decided
 }
@@ -86,7 +90,7 @@ func TestWait_ForTheLimiter(t *testing.T) {
 	for name, send := range waitingWays {
 		t.Run(name, func(t *testing.T) {
 			limits := new(undecidedOnce)
-			e := apitest.StartGateway(t, serveNothing, func(c *authapi.Config, _ *authapi.Route) { limits.Limits, c.Limits = c.Limits, limits })
+			e := apitest.StartGateway(t, serveNothing, func(c *authapi.Config, _ *route.Route) { limits.Limits, c.Limits = c.Limits, limits })
 			key := e.PutKey(nil, "events:read")
 			for reason, want := range map[limiter.Reason]int{limiter.ReasonMark: 200, limiter.ReasonHorizon: 200, limiter.ReasonRoom: 503} {
 				limits.reason.Store(uint32(reason))

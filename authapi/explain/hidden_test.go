@@ -7,12 +7,13 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/explain"
+	"sluice/authapi/policy/route"
 	"sluice/raftfsm/state"
 )
 
 func TestWhy_NamesEvery429(t *testing.T) {
 	t.Parallel()
-	e := apitest.StartGateway(t, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(429) }, func(c *authapi.Config, _ *authapi.Route) {
+	e := apitest.StartGateway(t, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(429) }, func(c *authapi.Config, _ *route.Route) {
 		c.Limit.Anonymous = apitest.Rule(1)
 	})
 	var stored state.APIKey

@@ -8,15 +8,17 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/explain"
+	"sluice/authapi/operator"
+	"sluice/authapi/policy/route"
 )
 
 func TestWhy_ShowsRecordsToOperatorsOnly(t *testing.T) {
 	t.Parallel()
 	upstream := apitest.RawUpstream(t, "HTTP/1.1 500 Internal Server Error\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
-		c.Routes = []authapi.Route{{
+		c.Routes = []route.Route{{
 			Name: "events", PathPrefix: "/events", Upstream: upstream, MaxBodyBytes: 4,
-			Rules: []authapi.RouteRule{{Methods: []string{"GET", "PUT"}, Scopes: []string{"events:read"}, Cost: 1}},
+			Rules: []route.RouteRule{{Methods: []string{"GET", "PUT"}, Scopes: []string{"events:read"}, Cost: 1}},
 		}}
 	})
 	p, stranger := e.Register(), e.Register()
@@ -66,13 +68,13 @@ func TestWhy_TellsASellersAdminTheOutcomeOfARequest(t *testing.T) {
 	t.Parallel()
 	upstream := apitest.RawUpstream(t, "HTTP/1.1 500 Internal Server Error\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
-		c.Routes = []authapi.Route{{
-			Name: "events", PathPrefix: "/events", Upstream: upstream, Rules: []authapi.RouteRule{{Methods: []string{"GET"}, Cost: 1}},
+		c.Routes = []route.Route{{
+			Name: "events", PathPrefix: "/events", Upstream: upstream, Rules: []route.RouteRule{{Methods: []string{"GET"}, Cost: 1}},
 		}}
 	})
 	seller, rival, customer := e.Register(), e.Register(), e.Register()
 	for _, p := range []apitest.Person{seller, rival} {
-		if _, err := e.Server.Sellers().SetSeller(t.Context(), authapi.Operator{}, p.Org, true, ""); err != nil {
+		if _, err := e.Server.Sellers().SetSeller(t.Context(), operator.Operator{}, p.Org, true, ""); err != nil {
 			t.Fatal(err)
 		}
 	}

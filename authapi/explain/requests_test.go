@@ -10,6 +10,8 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/explain"
+	"sluice/authapi/policy"
+	"sluice/authapi/ratelimit"
 	"sluice/authapi/refusal"
 	"sluice/raftfsm/state"
 )
@@ -103,8 +105,8 @@ func TestWhy_OwnersAndVerifiedKeys(t *testing.T) {
 func TestWhy_FindsRefusedChecks(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
-		c.Limit.Policies = []authapi.Policy{{Name: "envoy", By: []authapi.Dimension{authapi.ByDescriptor}, Rule: apitest.Rule(0)}}
-		c.Limit.Descriptors = []authapi.DescriptorRule{{Domain: "shop", Entries: []authapi.DescriptorEntry{{Key: "client"}}, Policy: "envoy"}}
+		c.Limit.Policies = []policy.Policy{{Name: "envoy", By: []policy.Dimension{policy.ByDescriptor}, Rule: apitest.Rule(0)}}
+		c.Limit.Descriptors = []policy.DescriptorRule{{Domain: "shop", Entries: []policy.DescriptorEntry{{Key: "client"}}, Policy: "envoy"}}
 	})
 	p, viewer, stranger := e.Register(), e.Register(), e.Register()
 	e.Join(viewer, p.Org, "viewer")
@@ -119,7 +121,7 @@ func TestWhy_FindsRefusedChecks(t *testing.T) {
 		e.Want(e.Send("POST", "/v1/GetRateLimits", key["key"].(string), object{"requests": []object{
 			{"name": "n", "unique_key": subject, "hits": "2", "limit": "1", "duration": "60000"},
 		}}), 200, "")
-		if _, over, err := e.Server.LimitDescriptors("shop", []authapi.Descriptor{{Entries: []authapi.DescriptorEntry{{Key: "client", Value: subject}}, Cost: 1}}); !over {
+		if _, over, err := e.Server.LimitDescriptors("shop", []ratelimit.Descriptor{{Entries: []policy.DescriptorEntry{{Key: "client", Value: subject}}, Cost: 1}}); !over {
 			t.Fatalf("the descriptor has passed: %v", err)
 		}
 		for text, want := range map[string]int{subject: 2, check.Header.Get("X-Request-Id"): 1, "passes": 0, key["id"].(string): 0} {

@@ -10,6 +10,7 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/authapi/explain"
+	"sluice/authapi/policy"
 )
 
 func TestWhy_FindsWhatSupportHas(t *testing.T) {
@@ -104,7 +105,7 @@ func TestWhy_FindsCustomersOfAnotherIssuer(t *testing.T) {
 	i := issuertest.Start(t, issuertest.Okta)
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
 		apitest.TrustIssuer(c, i)
-		c.Limit.Policies = []authapi.Policy{{Name: "team", By: []authapi.Dimension{authapi.ByOrganization}, Rule: apitest.Rule(0)}}
+		c.Limit.Policies = []policy.Policy{{Name: "team", By: []policy.Dimension{policy.ByOrganization}, Rule: apitest.Rule(0)}}
 	})
 	stranger := e.Register()
 	request := e.VerifyBearer(i.Token(issuertest.M{"sub": user, "org": team})).Header.Get("X-Request-Id")

@@ -10,8 +10,11 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/account/oauth"
 	"sluice/authapi/apitest"
 	"sluice/authapi/explain"
+	"sluice/authapi/policy/route"
+	"sluice/authapi/web"
 	"sluice/limiter"
 )
 
@@ -23,7 +26,7 @@ type scene struct {
 	arrived chan struct{} // gets a value for each request that the upstream holds
 }
 
-func newScene(t *testing.T, change func(*authapi.Config, *authapi.Route)) *scene {
+func newScene(t *testing.T, change func(*authapi.Config, *route.Route)) *scene {
 	t.Helper()
 	s := &scene{arrived: make(chan struct{}, 1)}
 	upstream := apitest.StartUpstream(t, func(w http.ResponseWriter, r *http.Request) {
@@ -37,9 +40,9 @@ func newScene(t *testing.T, change func(*authapi.Config, *authapi.Route)) *scene
 		io.WriteString(w, "ten bytes.")
 	})
 	s.API = apitest.StartAccounts(t, func(c *authapi.Config) {
-		r := authapi.Route{Name: "app", PathPrefix: "/app", Upstream: upstream, Timeout: apitest.ServerTimeout}
+		r := route.Route{Name: "app", PathPrefix: "/app", Upstream: upstream, Timeout: apitest.ServerTimeout}
 		change(c, &r)
-		c.Routes = []authapi.Route{r}
+		c.Routes = []route.Route{r}
 	})
 	return s
 }
@@ -93,14 +96,14 @@ const (
 
 type (
 	config = authapi.Config
-	route  = authapi.Route
+	entry  = route.Route
 )
 
-func ruleOf(rule authapi.RouteRule) func(*config, *route) {
-	return func(_ *config, r *route) { r.Rules = []authapi.RouteRule{rule} }
+func ruleOf(rule route.RouteRule) func(*config, *entry) {
+	return func(_ *config, r *entry) { r.Rules = []route.RouteRule{rule} }
 }
 
-func asItIs(*config, *route) {}
+func asItIs(*config, *entry) {}
 
 func get(s *scene) apitest.Answer { return s.withKey("GET", "/app", "") }
 
@@ -116,59 +119,59 @@ func signIn(s *scene, headers ...string) apitest.Answer {
 var causes = []struct {
 	name, want string // name is want if it is empty
 	status     int
-	change     func(*config, *route)
+	change     func(*config, *entry)
 	send       func(*scene) apitest.Answer
 }{
 	{want: `routes.app.max_body_bytes = 1048576`, status: 413, change: asItIs, send: func(s *scene) apitest.Answer {
 		return s.raw(s.head("PUT /app") + "Content-Length: 3000000\r\nExpect: 100-continue\r\n\r\n")
 	}},
-	{want: `routes.app.max_body_bytes = 3`, status: 413, change: func(_ *config, r *route) { r.MaxBodyBytes = 3 },
+	{want: `routes.app.max_body_bytes = 3`, status: 413, change: func(_ *config, r *entry) { r.MaxBodyBytes = 3 },
 		send: func(s *scene) apitest.Answer {
 			return s.raw(s.head("PUT /app/hold") + "Transfer-Encoding: chunked\r\n\r\n4\r\nfour\r\n0\r\n\r\n")
 		}},
-	{want: `routes.app.max_answer_bytes = 9`, status: 502, change: func(_ *config, r *route) { r.MaxAnswerBytes = 9 }, send: get},
-	{want: `routes.app.timeout = "200ms"`, status: 504, change: func(_ *config, r *route) { r.Timeout = 200 * time.Millisecond },
+	{want: `routes.app.max_answer_bytes = 9`, status: 502, change: func(_ *config, r *entry) { r.MaxAnswerBytes = 9 }, send: get},
+	{want: `routes.app.timeout = "200ms"`, status: 504, change: func(_ *config, r *entry) { r.Timeout = 200 * time.Millisecond },
 		send: func(s *scene) apitest.Answer { return s.withKey("GET", "/app/hold", "") }},
-	{want: `routes.app.connect_timeout = "1ns"`, status: 504, change: func(_ *config, r *route) { r.ConnectTimeout = 1 }, send: get},
-	{want: `routes.app.max_requests = 1`, status: 503, change: func(_ *config, r *route) { r.MaxRequests = 1 },
+	{want: `routes.app.connect_timeout = "1ns"`, status: 504, change: func(_ *config, r *entry) { r.ConnectTimeout = 1 }, send: get},
+	{want: `routes.app.max_requests = 1`, status: 503, change: func(_ *config, r *entry) { r.MaxRequests = 1 },
 		send: func(s *scene) apitest.Answer { s.hold(""); return get(s) }},
-	{want: `routes.app.max_websockets = 1`, status: 503, change: func(_ *config, r *route) { r.WebSocket, r.MaxWebSockets = true, 1 },
+	{want: `routes.app.max_websockets = 1`, status: 503, change: func(_ *config, r *entry) { r.WebSocket, r.MaxWebSockets = true, 1 },
 		send: func(s *scene) apitest.Answer { s.hold(handshake); return openSocket(s) }},
 	{want: `routes.app.websocket = false`, status: 200, change: asItIs, send: openSocket},
 
 	{want: `routes.app.credentials = ["x-api-key", "authorization"]`, status: 401, change: asItIs,
 		send: func(s *scene) apitest.Answer { return s.Do("GET", "/app", "", "Authorization", "Basic OmtleQ==") }},
 	{want: `routes.app.credentials = ["x-api-key", "scheme:Bearer"]`, status: 401,
-		change: func(_ *config, r *route) { r.Credentials = []string{"x-api-key", "scheme:Bearer"} },
+		change: func(_ *config, r *entry) { r.Credentials = []string{"x-api-key", "scheme:Bearer"} },
 		send:   func(s *scene) apitest.Answer { return s.Do("GET", "/app", "", "Authorization", "Basic OmtleQ==") }},
 	{want: `routes.app.credentials = ["query:key"]`, status: 401,
-		change: func(_ *config, r *route) { r.Credentials = []string{"query:key"} },
+		change: func(_ *config, r *entry) { r.Credentials = []string{"query:key"} },
 		send:   func(s *scene) apitest.Answer { return s.Described("GET", "/app", "X-API-Key", s.newKey()) }},
 	{want: `routes.app.credentials = ["x-api-key", "authorization"]; routes.app.cookies = false`, status: 401,
-		change: func(c *config, _ *route) { c.Auth.CookieSessions = true },
+		change: func(c *config, _ *entry) { c.Auth.CookieSessions = true },
 		send:   func(s *scene) apitest.Answer { return s.Do("GET", "/app", "", "Cookie", "sluice=a-token") }},
 	{name: "a wrong key", status: 401, change: asItIs,
 		send: func(s *scene) apitest.Answer { return s.Do("GET", "/app", "", "X-API-Key", "wrong") }},
 
 	{want: `routes.app.rules = [{ methods = ["PUT"] }]`, status: 405, send: get,
-		change: ruleOf(authapi.RouteRule{Methods: []string{"PUT"}})},
-	{want: `routes.app.rules = [{ methods = ["POST"] }]`, status: 403, change: ruleOf(authapi.RouteRule{Methods: []string{"POST"}}),
+		change: ruleOf(route.RouteRule{Methods: []string{"PUT"}})},
+	{want: `routes.app.rules = [{ methods = ["POST"] }]`, status: 403, change: ruleOf(route.RouteRule{Methods: []string{"POST"}}),
 		send: func(s *scene) apitest.Answer { return s.Described("GET", "/app") }},
 	{want: `routes.app.rules[0] = { methods = ["*"], scopes = ["events:write"] }`, status: 403, send: get,
-		change: ruleOf(authapi.RouteRule{Methods: []string{"*"}, Scopes: []string{"events:write"}})},
+		change: ruleOf(route.RouteRule{Methods: []string{"*"}, Scopes: []string{"events:write"}})},
 	{want: `routes.app.rules[0] = { methods = ["*"], environments = ["test"] }`, status: 403, send: get,
-		change: ruleOf(authapi.RouteRule{Methods: []string{"*"}, Environments: []string{"test"}})},
-	{want: `routes.app.rules[0] = { methods = ["*"], plans = ["pro"] }`, status: 403, send: get, change: func(c *config, r *route) {
+		change: ruleOf(route.RouteRule{Methods: []string{"*"}, Environments: []string{"test"}})},
+	{want: `routes.app.rules[0] = { methods = ["*"], plans = ["pro"] }`, status: 403, send: get, change: func(c *config, r *entry) {
 		c.Limit.Plans = map[string]limiter.Rule{"pro": apitest.Rule(9)}
-		r.Rules = []authapi.RouteRule{{Methods: []string{"*"}, Plans: []string{"pro"}}}
+		r.Rules = []route.RouteRule{{Methods: []string{"*"}, Plans: []string{"pro"}}}
 	}},
 	{want: `routes_default = "deny"`, status: 403, change: asItIs,
 		send: func(s *scene) apitest.Answer { return s.Described("GET", "/other") }},
 	{want: `trusted_proxies = ["10.0.0.0/8"]`, status: 403,
-		change: func(c *config, _ *route) { c.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")} },
+		change: func(c *config, _ *entry) { c.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")} },
 		send:   func(s *scene) apitest.Answer { return s.Described("GET", "/app") }},
 	{want: `api_hosts = ["auth.example"]; routes.app.credentials = ["x-api-key", "authorization"]`, status: 401,
-		change: func(c *config, r *route) { c.APIHosts, r.PathPrefix = []string{"auth.example"}, "/" },
+		change: func(c *config, r *entry) { c.APIHosts, r.PathPrefix = []string{"auth.example"}, "/" },
 		send:   func(s *scene) apitest.Answer { return signIn(s) }},
 
 	{want: `cors.origins = []` + hidden, status: 401, change: asItIs,
@@ -176,18 +179,18 @@ var causes = []struct {
 			return s.Do("GET", "/app", "", "X-API-Key", "wrong", "Origin", otherPage)
 		}},
 	{want: `cors.origins = ["https://app.example"]` + hidden, status: 429,
-		change: func(c *config, _ *route) {
+		change: func(c *config, _ *entry) {
 			c.CORS.Origins, c.Limit.APIKey = []string{"https://app.example"}, apitest.Rule(0)
 		},
 		send: func(s *scene) apitest.Answer { return s.withKey("GET", "/app", "", "Origin", otherPage) }},
 	{want: `routes.app.cors.origins = ["https://app.example"]` + hidden, status: 204,
-		change: func(_ *config, r *route) {
-			r.CORS = &authapi.RouteCORS{CORSConfig: authapi.CORSConfig{Origins: []string{"https://app.example"}}}
+		change: func(_ *config, r *entry) {
+			r.CORS = &route.RouteCORS{CORSConfig: web.CORSConfig{Origins: []string{"https://app.example"}}}
 		},
 		send: func(s *scene) apitest.Answer {
 			return s.Do("OPTIONS", "/app", "", "Origin", otherPage, "Access-Control-Request-Method", "PUT")
 		}},
-	{name: "a listed origin", status: 401, change: func(c *config, _ *route) { c.CORS.Origins = []string{otherPage} },
+	{name: "a listed origin", status: 401, change: func(c *config, _ *entry) { c.CORS.Origins = []string{otherPage} },
 		send: func(s *scene) apitest.Answer {
 			return s.Do("GET", "/app", "", "X-API-Key", "wrong", "Origin", otherPage)
 		}},
@@ -196,13 +199,13 @@ var causes = []struct {
 			return s.Described("GET", "/app", "X-API-Key", "wrong", "Origin", "https://a.example")
 		}},
 
-	{want: `http.max_header_bytes = 4096`, status: 431, change: func(c *config, _ *route) { c.MaxHeader = 4096 },
+	{want: `http.max_header_bytes = 4096`, status: 431, change: func(c *config, _ *entry) { c.MaxHeader = 4096 },
 		send: func(s *scene) apitest.Answer {
 			return s.raw("GET /" + strings.Repeat("a", 5000) + " HTTP/1.1\r\nHost: a\r\n\r\n")
 		}},
-	{want: `http.read_timeout = "1s"`, status: 408, change: func(c *config, _ *route) { c.ReadTimeout = time.Second },
+	{want: `http.read_timeout = "1s"`, status: 408, change: func(c *config, _ *entry) { c.ReadTimeout = time.Second },
 		send: func(s *scene) apitest.Answer { return s.raw("GET /app HTTP/1.1\r\nHost: a\r\n") }},
-	{name: "a slow body", want: `http.read_timeout = "1s"`, status: 408, change: func(c *config, _ *route) { c.ReadTimeout = time.Second },
+	{name: "a slow body", want: `http.read_timeout = "1s"`, status: 408, change: func(c *config, _ *entry) { c.ReadTimeout = time.Second },
 		send: func(s *scene) apitest.Answer {
 			return s.raw("POST /api/v1/auth/login HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\n" +
 				"Transfer-Encoding: chunked\r\n\r\n1\r\n{\r\n")
@@ -217,19 +220,19 @@ var causes = []struct {
 		}},
 	{want: `auth.cookie_sessions = false`, status: 400, change: asItIs,
 		send: func(s *scene) apitest.Answer { return signIn(s, "X-Session-Mode", "cookie") }},
-	{want: `auth.passwords = false`, status: 403, change: func(c *config, _ *route) { c.Auth.NoPasswords = true },
+	{want: `auth.passwords = false`, status: 403, change: func(c *config, _ *entry) { c.Auth.NoPasswords = true },
 		send: func(s *scene) apitest.Answer { return signIn(s) }},
-	{want: `auth.registration = "closed"`, status: 403, change: func(c *config, _ *route) { c.Auth.RegistrationClosed = true },
+	{want: `auth.registration = "closed"`, status: 403, change: func(c *config, _ *entry) { c.Auth.RegistrationClosed = true },
 		send: func(s *scene) apitest.Answer {
 			user := object{"username": "ada", "email": "a@example.com", "password": apitest.GoodPassword}
 			return s.Send("POST", "/api/v1/auth/register", "", user)
 		}},
-	{want: `auth.require_second_factor = true`, status: 403, change: func(c *config, _ *route) { c.Auth.RequireSecondFactor = true },
+	{want: `auth.require_second_factor = true`, status: 403, change: func(c *config, _ *entry) { c.Auth.RequireSecondFactor = true },
 		send: func(s *scene) apitest.Answer { return s.Send("GET", "/app", s.Register().Token, nil) }},
 	{want: `oauth.redirect_uris = ["https://app.example/back"]`, status: 400,
-		change: func(c *config, _ *route) {
+		change: func(c *config, _ *entry) {
 			c.OAuth.RedirectURIs = []string{"https://app.example/back"}
-			c.OAuth.Providers = []authapi.OAuthProvider{{Name: "github", ClientID: "id", ClientSecret: "secret"}}
+			c.OAuth.Providers = []oauth.Provider{{Name: "github", ClientID: "id", ClientSecret: "secret"}}
 		},
 		send: func(s *scene) apitest.Answer {
 			return s.Do("GET", "/api/v1/auth/github?redirect_uri="+otherPage, "")
@@ -268,7 +271,7 @@ func TestWhy_NamesTheSettingOfEachRefusal(t *testing.T) {
 
 func TestWhy_NamesTheBoundOfAnAddressesConnections(t *testing.T) {
 	t.Parallel()
-	s := newScene(t, func(c *config, _ *route) { c.TrustedProxies, c.MaxConnsPerIP = nil, 1 })
+	s := newScene(t, func(c *config, _ *entry) { c.TrustedProxies, c.MaxConnsPerIP = nil, 1 })
 	first, err := s.Open()
 	if err != nil {
 		t.Fatal(err)

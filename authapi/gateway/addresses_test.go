@@ -9,6 +9,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/route"
 )
 
 // TestGateway_Redirects: no response leads clients to the address of an upstream.
@@ -54,7 +55,7 @@ func TestGateway_Redirects(t *testing.T) {
 			}))
 			t.Cleanup(up.Close)
 			other := "localhost:9"
-			e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.PathPrefix, r.StripPrefix = "/app", tt.strip }, up.URL+tt.base, "http://"+other+tt.base)
+			e := newRoute(t, func(_ *authapi.Config, r *route.Route) { r.PathPrefix, r.StripPrefix = "/app", tt.strip }, up.URL+tt.base, "http://"+other+tt.base)
 			place := strings.NewReplacer("UP", strings.TrimPrefix(up.URL, "http://"), "ELSE", other)
 			for i, r := range tt.rows {
 				status = []int{302, 201, 200, 404, 308}[i%5]
@@ -80,7 +81,7 @@ func TestGateway_PreserveHost(t *testing.T) {
 		if preserve {
 			want = "api.example.com:8443"
 		}
-		e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.PreserveHost, r.UpstreamCA = preserve, pool }, "http://"+deadAddress(t), up.URL)
+		e := newRoute(t, func(_ *authapi.Config, r *route.Route) { r.PreserveHost, r.UpstreamCA = preserve, pool }, "http://"+deadAddress(t), up.URL)
 		for range 3 {
 			e.Want(e.Do("GET", "/x", "", "Host", "api.example.com:8443"), 200, "")
 			if got := <-seen; got != want {
@@ -101,7 +102,7 @@ func TestGateway_ClientScheme(t *testing.T) {
 	for _, forwarded := range []bool{false, true} {
 		seen := make(chan []string, 1)
 		e := apitest.StartGateway(t, func(_ http.ResponseWriter, r *http.Request) { seen <- r.Header.Values("X-Forwarded-Proto") },
-			func(c *authapi.Config, _ *authapi.Route) { apitest.TrustLoopback(c); c.Forwarded = forwarded })
+			func(c *authapi.Config, _ *route.Route) { apitest.TrustLoopback(c); c.Forwarded = forwarded })
 		rows := []struct {
 			lines []string
 			want  string

@@ -14,6 +14,8 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/limiter"
 )
 
@@ -28,11 +30,11 @@ func newAdvanced(t *testing.T, shadow bool, limits func(*authapi.Config), upstre
 		if limits != nil {
 			limits(c)
 		}
-		c.Routes = []authapi.Route{{Name: "llm", PathPrefix: "/llm", Upstream: up.URL, Rules: []authapi.RouteRule{
+		c.Routes = []route.Route{{Name: "llm", PathPrefix: "/llm", Upstream: up.URL, Rules: []route.RouteRule{
 			{Methods: []string{"GET"}, Cost: 5}, {Methods: []string{"POST"}, Scopes: []string{"events:write"}, Cost: 5},
 		}}}
-		c.Limit.Policies = []authapi.Policy{{
-			Name: "tokens", By: []authapi.Dimension{authapi.ByOrganization}, Routes: []string{"llm"}, Rule: r, Shadow: shadow,
+		c.Limit.Policies = []policy.Policy{{
+			Name: "tokens", By: []policy.Dimension{policy.ByOrganization}, Routes: []string{"llm"}, Rule: r, Shadow: shadow,
 			Cost: authapi.CostSource{Header: "x-cost"}, Hold: 600,
 		}}
 	})
@@ -160,9 +162,9 @@ func TestAdvance_ShadowQuotaGetsRoomDuringTheRequest(t *testing.T) {
 	e := apitest.Start(t, func(c *authapi.Config) {
 		limits.Quotas = apitest.UseQuotas(t, c)
 		c.Limits = limits
-		c.Routes = []authapi.Route{{Name: "llm", PathPrefix: "/llm", Upstream: up.URL, Rules: []authapi.RouteRule{{Methods: []string{"GET"}, Cost: 5}}}}
-		c.Limit.Policies = []authapi.Policy{{
-			Name: "tokens", By: []authapi.Dimension{authapi.ByOrganization}, Routes: []string{"llm"}, Rule: apitest.Window(1000, 86400), Shadow: true,
+		c.Routes = []route.Route{{Name: "llm", PathPrefix: "/llm", Upstream: up.URL, Rules: []route.RouteRule{{Methods: []string{"GET"}, Cost: 5}}}}
+		c.Limit.Policies = []policy.Policy{{
+			Name: "tokens", By: []policy.Dimension{policy.ByOrganization}, Routes: []string{"llm"}, Rule: apitest.Window(1000, 86400), Shadow: true,
 			Cost: authapi.CostSource{Fields: []string{"usage.total_tokens"}}, Hold: 600,
 		}}
 	})
@@ -173,14 +175,14 @@ func TestAdvance_ShadowQuotaGetsRoomDuringTheRequest(t *testing.T) {
 }
 
 // startCharging starts a gateway whose policy reads its cost from the field n or from X-Cost. The key's basic limit is 100 a minute.
-func startCharging(t *testing.T, p authapi.Policy, upstream http.HandlerFunc) (send func() apitest.Answer, e *apitest.API) {
+func startCharging(t *testing.T, p policy.Policy, upstream http.HandlerFunc) (send func() apitest.Answer, e *apitest.API) {
 	up := httptest.NewServer(upstream)
 	t.Cleanup(up.Close)
 	e = apitest.Start(t, func(c *authapi.Config) {
 		apitest.UseLog(t, c)
-		c.Routes = []authapi.Route{{Name: "llm", PathPrefix: "/llm", Upstream: up.URL, Timeout: apitest.ServerTimeout}}
-		p.Name, p.By, p.Routes = "tokens", []authapi.Dimension{authapi.ByOrganization}, []string{"llm"}
-		c.Limit.Policies = []authapi.Policy{p}
+		c.Routes = []route.Route{{Name: "llm", PathPrefix: "/llm", Upstream: up.URL, Timeout: apitest.ServerTimeout}}
+		p.Name, p.By, p.Routes = "tokens", []policy.Dimension{policy.ByOrganization}, []string{"llm"}
+		c.Limit.Policies = []policy.Policy{p}
 	})
 	key := e.PutKey(nil, "events:read")
 	return func() apitest.Answer { return e.Send("GET", "/llm", key, nil) }, e
@@ -192,7 +194,7 @@ func TestAdvance_OfARateDelaysOthersOnlyWhileItRuns(t *testing.T) {
 		t.Run(algorithm, func(t *testing.T) {
 			t.Parallel()
 			running, costs := make(chan struct{}, 1), make(chan string)
-			send, e := startCharging(t, authapi.Policy{Rule: rule, Cost: authapi.CostSource{Header: "X-Cost"}, Hold: 4000},
+			send, e := startCharging(t, policy.Policy{Rule: rule, Cost: authapi.CostSource{Header: "X-Cost"}, Hold: 4000},
 				func(w http.ResponseWriter, _ *http.Request) {
 					running <- struct{}{}
 					w.Header().Set("X-Cost", <-costs)
@@ -236,16 +238,16 @@ func TestHeaders_ShowAQuotaThatIsAboutToEnd(t *testing.T) {
 	inField := respondAs("application/json", `{"n":6000}`)
 	fields := func(cost int64) authapi.CostSource { return authapi.CostSource{Fields: []string{"n"}, Default: cost} }
 	for name, tt := range map[string]struct {
-		policy   authapi.Policy
+		policy   policy.Policy
 		upstream http.HandlerFunc
 		want     string // the limits that four responses show
 	}{
-		"a default cost":       {authapi.Policy{Cost: fields(6000)}, inField, "[20000 20000 20000 20000]"},
-		"a high default cost":  {authapi.Policy{Cost: fields(1e6)}, inField, "[20000 20000 20000 20000]"},
-		"no estimate":          {authapi.Policy{Cost: fields(0)}, inField, "[100 20000 20000 20000]"},
-		"a high stated cost":   {authapi.Policy{Cost: authapi.CostSource{Header: "X-Cost", Default: 5}}, costing("6000"), "[20000 20000 20000 20000]"},
-		"a low stated cost":    {authapi.Policy{Cost: authapi.CostSource{Header: "X-Cost", Default: 6000}}, costing("5"), "[100 100 100 100]"},
-		"a small default cost": {authapi.Policy{Cost: fields(5)}, respondAs("application/json", `{"n":5}`), "[100 100 100 100]"},
+		"a default cost":       {policy.Policy{Cost: fields(6000)}, inField, "[20000 20000 20000 20000]"},
+		"a high default cost":  {policy.Policy{Cost: fields(1e6)}, inField, "[20000 20000 20000 20000]"},
+		"no estimate":          {policy.Policy{Cost: fields(0)}, inField, "[100 20000 20000 20000]"},
+		"a high stated cost":   {policy.Policy{Cost: authapi.CostSource{Header: "X-Cost", Default: 5}}, costing("6000"), "[20000 20000 20000 20000]"},
+		"a low stated cost":    {policy.Policy{Cost: authapi.CostSource{Header: "X-Cost", Default: 6000}}, costing("5"), "[100 100 100 100]"},
+		"a small default cost": {policy.Policy{Cost: fields(5)}, respondAs("application/json", `{"n":5}`), "[100 100 100 100]"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -11,6 +11,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/route"
 )
 
 // TestGateway_Allocations counts the allocations of the whole process for a short request with a key. The client and the upstream
@@ -28,7 +29,7 @@ func TestGateway_Allocations(t *testing.T) {
 	}}
 	go up.Serve(ln)
 	t.Cleanup(func() { ln.Close() })
-	e := newRoute(t, func(c *authapi.Config, r *authapi.Route) {
+	e := newRoute(t, func(c *authapi.Config, r *route.Route) {
 		apitest.TrustLoopback(c)
 		r.Sticky = true
 		c.Limit.APIKey, c.Limits = apitest.Rule(1e12), apitest.UseLog(t, c)

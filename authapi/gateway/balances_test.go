@@ -13,6 +13,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/limiter"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
@@ -25,19 +27,19 @@ var (
 )
 
 // startPrepaid starts a gateway with slots and two balances of 1,000 units, and returns it with a key. change may be nil.
-func startPrepaid(t *testing.T, slots int64, upstream http.HandlerFunc, change func(*authapi.Route, *limiter.Config)) (*apitest.API, string) {
-	e := apitest.StartGateway(t, upstream, func(c *authapi.Config, r *authapi.Route) {
+func startPrepaid(t *testing.T, slots int64, upstream http.HandlerFunc, change func(*route.Route, *limiter.Config)) (*apitest.API, string) {
+	e := apitest.StartGateway(t, upstream, func(c *authapi.Config, r *route.Route) {
 		r.Errors, r.MaxBodyBytes, r.IdleTimeout = "openai", 100<<10, apitest.Timeout
 		apitest.UseLog(t, c, func(l *limiter.Config) {
 			if change != nil {
 				change(r, l)
 			}
 		})
-		fixed := apitest.Balance("calls", authapi.ByOrganization)
+		fixed := apitest.Balance("calls", policy.ByOrganization)
 		fixed.Routes, fixed.Refund = []string{"events"}, []string{"500"}
 		priced := fixed
 		priced.Name, priced.Hold, priced.HoldPerKiB, priced.Cost = "credits", 90, 10, authapi.CostSource{Fields: []string{"n"}}
-		c.Limit.Policies = []authapi.Policy{priced, fixed, apitest.Slots("parallel", slots, authapi.ByKey)}
+		c.Limit.Policies = []policy.Policy{priced, fixed, apitest.Slots("parallel", slots, policy.ByKey)}
 	})
 	key := e.PutKey(nil, "*")
 	e.Grant(credits, 1000)
@@ -123,7 +125,7 @@ func TestBalance_EachEndSettlesOnce(t *testing.T) {
 		"late cost":      {late(respondAs("application/json", `{"n":30}`)), 504, 30, 5},
 	} {
 		t.Run(name, apitest.BubbledIf(tt.status == 504, func(t *testing.T) {
-			e, key := startPrepaid(t, 1, tt.upstream, func(r *authapi.Route, _ *limiter.Config) {
+			e, key := startPrepaid(t, 1, tt.upstream, func(r *route.Route, _ *limiter.Config) {
 				if tt.upstream == nil {
 					r.Upstream = strings.Replace(r.Upstream, "http:", "https:", 1) // the handshake fails
 				} else if tt.status == 504 {
@@ -191,11 +193,11 @@ func TestBalance_ShutdownDuringAStream(t *testing.T) {
 			t.Parallel()
 			done := make(chan struct{})
 			var l *limiter.Limiter
-			e := apitest.StartGateway(t, streamUntil(done), func(c *authapi.Config, r *authapi.Route) {
+			e := apitest.StartGateway(t, streamUntil(done), func(c *authapi.Config, r *route.Route) {
 				l, r.IdleTimeout = apitest.UseLog(t, c), apitest.Timeout
-				priced := apitest.Balance("credits", authapi.ByOrganization)
+				priced := apitest.Balance("credits", policy.ByOrganization)
 				priced.Routes, priced.Hold, priced.Cost = []string{"events"}, 100, authapi.CostSource{Fields: []string{"n"}}
-				c.Limit.Policies = []authapi.Policy{priced, apitest.Slots("parallel", 1, authapi.ByKey)}
+				c.Limit.Policies = []policy.Policy{priced, apitest.Slots("parallel", 1, policy.ByKey)}
 			})
 			key := e.PutKey(nil, "*")
 			e.Grant(credits, 1000)
@@ -243,7 +245,7 @@ func TestSlots_EndOfLeaseCancelsTheRequest(t *testing.T) {
 		e, key := startPrepaid(t, 1, func(w http.ResponseWriter, r *http.Request) {
 			api.Load().Cluster.SetUnavailable(state.ErrUnavailable)
 			neverRespond(w, r)
-		}, func(_ *authapi.Route, l *limiter.Config) { l.SlotLease = 2 * time.Second })
+		}, func(_ *route.Route, l *limiter.Config) { l.SlotLease = 2 * time.Second })
 		api.Store(e)
 		e.Want(e.Do("POST", "/api/v1/events", "{}", "X-API-Key", key), 503, "cluster_unavailable")
 		e.Cluster.SetUnavailable(nil)
@@ -257,11 +259,11 @@ func TestSlots_EndOfLeaseCancelsTheRequest(t *testing.T) {
 
 func TestSlots_WebSocketKeepsItsSlot(t *testing.T) {
 	apitest.InBubble(t, func(t *testing.T) {
-		e, _ := apitest.StartSocketGateway(t, func(c *authapi.Config, _ *authapi.Route) {
+		e, _ := apitest.StartSocketGateway(t, func(c *authapi.Config, _ *route.Route) {
 			apitest.UseLog(t, c, func(l *limiter.Config) { l.SlotLease = 2 * time.Second })
-			slots := apitest.Slots("parallel", 9, authapi.ByKey)
-			slots.PlanLimits = map[string]int64{authapi.PlanNone: 1}
-			c.Limit.Policies = []authapi.Policy{slots}
+			slots := apitest.Slots("parallel", 9, policy.ByKey)
+			slots.PlanLimits = map[string]int64{policy.PlanNone: 1}
+			c.Limit.Policies = []policy.Policy{slots}
 		})
 		key := e.PutKey(nil, "*")
 		first := e.MustSocket(key)

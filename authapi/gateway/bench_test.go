@@ -9,6 +9,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/route"
 )
 
 // BenchmarkGateway is a GET through the gateway over loopback, both ends of it in this process, beside the same without it.
@@ -18,7 +19,7 @@ func BenchmarkGateway(b *testing.B) {
 	defer up.Close()
 	cfg, _, _, _ := apitest.NewConfig(func(c *authapi.Config) {
 		c.Limit.Anonymous = apitest.Rule(1e12)
-		c.Routes = []authapi.Route{{PathPrefix: "/x", Upstream: up.URL, Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}}}}
+		c.Routes = []route.Route{{PathPrefix: "/x", Upstream: up.URL, Rules: []route.RouteRule{{Methods: []string{"*"}, Anonymous: true}}}}
 	})
 	srv, err := authapi.New(cfg)
 	if err != nil {

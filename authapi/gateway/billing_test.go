@@ -13,6 +13,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/limiter"
 )
 
@@ -24,9 +26,9 @@ func newBilled(t *testing.T, shadow bool, upstream http.HandlerFunc) (e *apitest
 	e = apitest.Start(t, func(c *authapi.Config) {
 		l := apitest.UseLog(t, c)
 		c.Limit.Anonymous = apitest.Rule(100)
-		c.Routes = []authapi.Route{{Name: "llm", PathPrefix: "/llm", Upstream: up.URL, Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true, Cost: 5}}}}
-		c.Limit.Policies = []authapi.Policy{{
-			Name: "tokens", By: []authapi.Dimension{authapi.ByRoute}, Routes: []string{"llm"}, Rule: r, Shadow: shadow,
+		c.Routes = []route.Route{{Name: "llm", PathPrefix: "/llm", Upstream: up.URL, Rules: []route.RouteRule{{Methods: []string{"*"}, Anonymous: true, Cost: 5}}}}
+		c.Limit.Policies = []policy.Policy{{
+			Name: "tokens", By: []policy.Dimension{policy.ByRoute}, Routes: []string{"llm"}, Rule: r, Shadow: shadow,
 			Cost: authapi.CostSource{Header: "x-cost", Fields: []string{"usage.tokens"}, Default: 77},
 		}}
 		spent = func() int64 {

@@ -21,7 +21,10 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/cluster"
+	"sluice/authapi/gateway"
+	"sluice/authapi/policy"
 	"sluice/authapi/policy/price"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/requestlog"
 	"sluice/authapi/usage"
 	"sluice/authapi/usage/meter"
@@ -47,7 +50,7 @@ type billingFixture struct {
 var (
 	billingRate  = apitest.Window(1e6, 3600)
 	billingQuota = apitest.Monthly(1e5)
-	billingSlots = apitest.Slots("slots", 3, authapi.ByOrganization)
+	billingSlots = apitest.Slots("slots", 3, policy.ByOrganization)
 )
 
 func balanceOf(policy string) quota.BalanceName {
@@ -83,26 +86,26 @@ func newBillingFixture(t *testing.T, change ...func(*limiter.Config)) *billingFi
 	return s
 }
 
-func billingRoutes(t *testing.T, upstream string) []authapi.Route {
-	rules := []authapi.RouteRule{
+func billingRoutes(t *testing.T, upstream string) []route.Route {
+	rules := []route.RouteRule{
 		{Methods: []string{"POST", "PUT", "HEAD"}, Cost: routeCost},
 		{Methods: []string{"DELETE"}, Cost: routeCost, Scopes: []string{"events:write"}},
 		{Methods: []string{"PATCH"}, Cost: billingQuota.Limit + 1},
 		{Methods: []string{"REPORT"}, Cost: 2e4},
 		{Methods: []string{"GET"}, Free: true},
 	}
-	return []authapi.Route{
+	return []route.Route{
 		{Name: "llm", PathPrefix: "/llm", Rules: rules, Upstream: upstream, Timeout: apitest.ServerTimeout},
 		{Name: "slow", PathPrefix: "/slow", Rules: rules, Upstream: upstream, Timeout: 300 * time.Millisecond},
 		{Name: "down", PathPrefix: "/down", Rules: rules, Upstream: "http://" + deadAddress(t)},
 	}
 }
 
-func billingPolicies(refund string) []authapi.Policy {
-	list := []authapi.Policy{billingSlots}
-	for _, p := range []authapi.Policy{
-		apitest.PolicyBy("rate", billingRate, authapi.ByOrganization), apitest.PolicyBy("quota", billingQuota, authapi.ByOrganization),
-		apitest.Balance("balance", authapi.ByOrganization),
+func billingPolicies(refund string) []policy.Policy {
+	list := []policy.Policy{billingSlots}
+	for _, p := range []policy.Policy{
+		apitest.PolicyBy("rate", billingRate, policy.ByOrganization), apitest.PolicyBy("quota", billingQuota, policy.ByOrganization),
+		apitest.Balance("balance", policy.ByOrganization),
 	} {
 		p.Routes, p.Refund = []string{"llm", "slow", "down"}, []string{refund}
 		p.Methods = []string{"POST", "PUT", "HEAD", "DELETE", "PATCH", "REPORT"}
@@ -331,7 +334,7 @@ func closes(header, body string) http.HandlerFunc {
 }
 
 func (s *billingFixture) awaitPausedDocument() {
-	s.changeRoute(func(r *authapi.Route) { r.IdleTimeout = 300 * time.Millisecond })
+	s.changeRoute(func(r *route.Route) { r.IdleTimeout = 300 * time.Millisecond })
 	responds(200, inChunks(""), s.pause)(s)
 }
 
@@ -343,7 +346,7 @@ func responds(status int, steps ...http.HandlerFunc) func(*billingFixture) {
 }
 
 // changePolicies changes the policies that read a cost from the response.
-func (s *billingFixture) changePolicies(change func(*authapi.Policy)) {
+func (s *billingFixture) changePolicies(change func(*policy.Policy)) {
 	s.live.Limit.Policies = slices.Clone(s.live.Limit.Policies)
 	for i, p := range s.live.Limit.Policies {
 		if p.Hold > 0 {
@@ -354,7 +357,7 @@ func (s *billingFixture) changePolicies(change func(*authapi.Policy)) {
 }
 
 // changeRoute changes the route "llm".
-func (s *billingFixture) changeRoute(change func(*authapi.Route)) {
+func (s *billingFixture) changeRoute(change func(*route.Route)) {
 	s.live.Routes = slices.Clone(s.live.Routes)
 	change(&s.live.Routes[0])
 	s.applyLive()
@@ -369,7 +372,7 @@ func (s *billingFixture) applyLive() {
 // perEvent is run with cost_per_event.
 func perEvent(run func(*billingFixture)) func(*billingFixture) {
 	return func(s *billingFixture) {
-		s.changePolicies(func(p *authapi.Policy) { p.Cost.PerEvent = eventCost })
+		s.changePolicies(func(p *policy.Policy) { p.Cost.PerEvent = eventCost })
 		run(s)
 	}
 }
@@ -377,7 +380,7 @@ func perEvent(run func(*billingFixture)) func(*billingFixture) {
 // cancelling is run with cancel_on_disconnect.
 func cancelling(run func(*billingFixture)) func(*billingFixture) {
 	return perEvent(func(s *billingFixture) {
-		s.changeRoute(func(r *authapi.Route) { r.CancelOnDisconnect = true })
+		s.changeRoute(func(r *route.Route) { r.CancelOnDisconnect = true })
 		run(s)
 	})
 }
@@ -394,20 +397,20 @@ func refunding(status string, run func(*billingFixture)) func(*billingFixture) {
 // bounded is run with a max_answer_bytes of 20.
 func bounded(run func(*billingFixture)) func(*billingFixture) {
 	return func(s *billingFixture) {
-		s.changeRoute(func(r *authapi.Route) { r.MaxAnswerBytes = 20 })
+		s.changeRoute(func(r *route.Route) { r.MaxAnswerBytes = 20 })
 		run(s)
 	}
 }
 
 // sendWithHighAdvance gets a response without a cost, after an advance above the default cost.
 func (s *billingFixture) sendWithHighAdvance() {
-	s.changePolicies(func(p *authapi.Policy) { p.Hold = highCost })
+	s.changePolicies(func(p *policy.Policy) { p.Hold = highCost })
 	responds(200, status(200))(s)
 }
 
 // sendUnreadable gets a whole stream without a cost, for a body that include_usage cannot read.
 func (s *billingFixture) sendUnreadable() {
-	s.changeRoute(func(r *authapi.Route) { r.IncludeUsage = true })
+	s.changeRoute(func(r *route.Route) { r.IncludeUsage = true })
 	s.upstream(events(output))
 	io.Copy(io.Discard, s.response(s.begin("POST", "/llm", "Content-Encoding: br\r\n"+withBody), "POST").Body)
 }
@@ -419,16 +422,16 @@ func acceptsJob(w http.ResponseWriter, _ *http.Request) {
 
 // crashAtFixedPrice gets no response from a policy that reads the cost only of tagged responses.
 func (s *billingFixture) crashAtFixedPrice() {
-	s.changeRoute(func(r *authapi.Route) { r.TagField = "model" })
-	s.changePolicies(func(p *authapi.Policy) { p.Prices = []price.Row{{Tags: []string{"a"}}, {Cost: new(int64(highCost))}} })
+	s.changeRoute(func(r *route.Route) { r.TagField = "model" })
+	s.changePolicies(func(p *policy.Policy) { p.Prices = []price.Row{{Tags: []string{"a"}}, {Cost: new(int64(highCost))}} })
 	responds(502, hangUp)(s)
 }
 
 func (s *billingFixture) stopDuringReadAhead() {
-	s.changeRoute(func(r *authapi.Route) { r.IncludeUsage = true })
+	s.changeRoute(func(r *route.Route) { r.IncludeUsage = true })
 	s.begin("POST", "/llm", "Content-Encoding: gzip\r\nContent-Length: 100000\r\n\r\n\x1f")
 	apitest.Eventually(s.T, "the request has a place", func() bool {
-		return slices.ContainsFunc(s.Server.Upstreams(), func(u authapi.UpstreamCount) bool { return u.InFlight == 1 })
+		return slices.ContainsFunc(s.Server.Upstreams(), func(u gateway.UpstreamCount) bool { return u.InFlight == 1 })
 	})
 	s.stop()
 }

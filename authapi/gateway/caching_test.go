@@ -11,6 +11,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/route"
+	"sluice/authapi/web"
 )
 
 // cacheDirectives says for each directive whether it lets shared caches keep a response, and whether it forbids that.
@@ -61,11 +63,11 @@ func TestCaching_Headers(t *testing.T) {
 			w.Header()["Cache-Control"], w.Header()["Vary"] = r.Header["Say-Cache-Control"], r.Header["Say-Vary"]
 			status, _ := strconv.Atoi(r.Header.Get("Say-Status"))
 			w.WriteHeader(status)
-		}, func(c *authapi.Config, r *authapi.Route) {
+		}, func(c *authapi.Config, r *route.Route) {
 			c.Limit.Anonymous, c.Limit.APIKey, c.Auth.CookieSessions = apitest.Rule(1e6), apitest.Rule(1e6), true
 			r.Credentials, r.Cookies = tt.credentials, tt.cookies
 			if tt.cors {
-				r.CORS = &authapi.RouteCORS{CORSConfig: authapi.CORSConfig{Origins: []string{"https://app.example"}}}
+				r.CORS = &route.RouteCORS{CORSConfig: web.CORSConfig{Origins: []string{"https://app.example"}}}
 			}
 		})
 		key, random := e.PutKey(nil, "events:read"), rand.New(rand.NewPCG(1, 2))
@@ -125,11 +127,11 @@ func TestCaching_Headers(t *testing.T) {
 func TestCaching_RefusalsVary(t *testing.T) {
 	t.Parallel()
 	var unavailable atomic.Bool
-	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, func(c *authapi.Config, r *authapi.Route) {
+	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, func(c *authapi.Config, r *route.Route) {
 		apitest.TrustLoopback(c)
 		c.Unavailable = unavailable.Load
 		r.Credentials, r.MaxBodyBytes = []string{"x-api-key", "header:x-key"}, 4
-		r.Rules = append(r.Rules, authapi.RouteRule{Methods: []string{"PATCH"}, Cost: 1e6})
+		r.Rules = append(r.Rules, route.RouteRule{Methods: []string{"PATCH"}, Cost: 1e6})
 	})
 	const path = "/api/v1/events"
 	check := func(status int, a apitest.Answer) {

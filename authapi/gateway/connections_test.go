@@ -20,6 +20,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/route"
 	"sluice/limiter/longtest"
 )
 
@@ -48,7 +49,7 @@ func TestConnections_IdleOnesAreWatched(t *testing.T) {
 					closed <- err
 					return false
 				})
-				e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.Retries = -1 }, s.url)
+				e := newRoute(t, func(_ *authapi.Config, r *route.Route) { r.Retries = -1 }, s.url)
 				a := e.Do("GET", "/x", "")
 				close(idle)
 				e.Want(a, 200, "")
@@ -99,7 +100,7 @@ func TestConnections_ReusedOneWaits(t *testing.T) {
 				gone <- err
 				return false
 			})
-			e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) {
+			e := newRoute(t, func(_ *authapi.Config, r *route.Route) {
 				if r.Timeout = time.Second; hangUp {
 					r.Timeout = time.Minute
 				}
@@ -202,7 +203,7 @@ func TestConnections_IdleTLSEndsWithAnAlert_Long(t *testing.T) {
 	}()
 	pool := x509.NewCertPool()
 	pool.AddCert(certified.Certificate())
-	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.UpstreamCA = pool }, "https://"+ln.Addr().String())
+	e := newRoute(t, func(_ *authapi.Config, r *route.Route) { r.UpstreamCA = pool }, "https://"+ln.Addr().String())
 	e.Want(e.Do("GET", "/x", ""), 200, "")
 	if !within(t, "end of the connection", notified) {
 		t.Error("the connection ended without close_notify")
@@ -219,7 +220,7 @@ func TestConnections_EndedHandshakeIsNotAFailure(t *testing.T) {
 		io.Copy(io.Discard, r)
 		return false
 	})
-	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.WebSocket = true }, s.url)
+	e := newRoute(t, func(_ *authapi.Config, r *route.Route) { r.WebSocket = true }, s.url)
 	conn, r := dial(e, "GET /x HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Key: a2V5\r\n\r\n")
 	within(t, "handshake", entered)
 	ctx, cancel := context.WithTimeout(t.Context(), apitest.Timeout)
@@ -248,7 +249,7 @@ func TestConnections_OldOnesAreReplaced(t *testing.T) {
 	defer up.Close()
 	pool := x509.NewCertPool()
 	pool.AddCert(up.Certificate())
-	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.UpstreamCA = pool }, up.URL)
+	e := newRoute(t, func(_ *authapi.Config, r *route.Route) { r.UpstreamCA = pool }, up.URL)
 	first := e.Do("GET", "/x", "")
 	e.Clock.Advance(59 * time.Second)
 	if a := e.Do("GET", "/x", ""); a.Body != first.Body {

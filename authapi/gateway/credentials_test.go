@@ -12,6 +12,9 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/edge"
+	"sluice/authapi/policy/route"
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -19,14 +22,14 @@ import (
 func TestCredentials_TheApplicationsOwn(t *testing.T) {
 	t.Parallel()
 	seen := make(chan http.Header, 1)
-	e := apitest.StartGateway(t, func(_ http.ResponseWriter, r *http.Request) { seen <- r.Header.Clone() }, func(c *authapi.Config, r *authapi.Route) {
+	e := apitest.StartGateway(t, func(_ http.ResponseWriter, r *http.Request) { seen <- r.Header.Clone() }, func(c *authapi.Config, r *route.Route) {
 		apitest.TrustLoopback(c)
 		r.Credentials = []string{"x-api-key"}
 		other := *r
 		other.Name, other.PathPrefix, other.Credentials = "other", "/other", []string{"Authorization"}
 		both := *r
 		both.Name, both.PathPrefix, both.Credentials = "both", "/both", nil
-		c.Routes = []authapi.Route{other, both}
+		c.Routes = []route.Route{other, both}
 	})
 	key, another := e.PutKey(nil, "events:read"), e.PutKey(nil, "events:read")
 	for _, tt := range []struct {
@@ -87,9 +90,9 @@ func TestCredentials_TheApplicationsOwn(t *testing.T) {
 		check("nginx", a, a.Header)
 		a = e.Do("GET", "/api/v1/auth/verify/envoy"+tt.path, "", tt.sent...)
 		check("Envoy", a, a.Header)
-		d := &authapi.Description{Method: "GET", Host: "a", Path: tt.path}
+		d := &edge.Description{Method: "GET", Host: "a", Path: tt.path}
 		for i := 0; i < len(tt.sent); i += 2 {
-			d.Headers = append(d.Headers, authapi.HeaderPair{Name: tt.sent[i], Value: tt.sent[i+1]})
+			d.Headers = append(d.Headers, web.HeaderPair{Name: tt.sent[i], Value: tt.sent[i+1]})
 		}
 		described := e.Server.CheckDescribed(d)
 		got = http.Header{}
@@ -99,7 +102,7 @@ func TestCredentials_TheApplicationsOwn(t *testing.T) {
 		check("gRPC", apitest.Answer{Status: described.Status, Header: got, Body: string(described.Body)}, got)
 	}
 	cfg, _, _, _ := apitest.NewConfig(func(c *authapi.Config) {
-		c.Routes = []authapi.Route{{PathPrefix: "/x", Credentials: []string{"cookie"}}}
+		c.Routes = []route.Route{{PathPrefix: "/x", Credentials: []string{"cookie"}}}
 	})
 	if _, err := authapi.New(cfg); err == nil || !strings.Contains(err.Error(), `"cookie"`) {
 		t.Errorf("New took credentials in cookies: %v", err)
@@ -110,12 +113,12 @@ func TestCredentials_TheApplicationsOwn(t *testing.T) {
 func TestCredentials_OfTheRouteThatResponds(t *testing.T) {
 	t.Parallel()
 	seen := make(chan string, 1)
-	e := apitest.StartGateway(t, func(_ http.ResponseWriter, r *http.Request) { seen <- r.Header.Get("Authorization") }, func(c *authapi.Config, r *authapi.Route) {
+	e := apitest.StartGateway(t, func(_ http.ResponseWriter, r *http.Request) { seen <- r.Header.Get("Authorization") }, func(c *authapi.Config, r *route.Route) {
 		r.PathPrefix, r.Credentials = "/", []string{"x-api-key"}
 		admin := *r
 		admin.Name, admin.PathPrefix, admin.Credentials = "admin", "/admin", nil
-		admin.Rules = []authapi.RouteRule{{Methods: []string{"*"}, Scopes: []string{"triggers:write"}}}
-		c.Routes = []authapi.Route{admin}
+		admin.Rules = []route.RouteRule{{Methods: []string{"*"}, Scopes: []string{"triggers:write"}}}
+		c.Routes = []route.Route{admin}
 	})
 	const theirs = "Basic YWRhOnB3"
 	e.Want(e.Do("GET", "/Admin", "", "Authorization", theirs, "X-API-Key", e.PutKey(nil, "events:read")), 403, "insufficient_scope")
@@ -141,7 +144,7 @@ func offer(e *apitest.API, header http.Header, protocols ...string) (*websocket.
 // TestWebSocket_CredentialOfAPage: the credential comes as a subprotocol, and nobody but Sluice sees it.
 func TestWebSocket_CredentialOfAPage(t *testing.T) {
 	t.Parallel()
-	e, handshakes := apitest.StartSocketGateway(t, func(c *authapi.Config, _ *authapi.Route) { apitest.TrustLoopback(c) })
+	e, handshakes := apitest.StartSocketGateway(t, func(c *authapi.Config, _ *route.Route) { apitest.TrustLoopback(c) })
 	token := apitest.SignedIn(t, e.Server, e.Cluster)
 	key, other := e.PutKey(nil, "events:read"), e.PutKey(nil, "events:read")
 	expired := e.PutKey(func(k *state.APIKey) { k.ExpiresAt = apitest.Epoch.UnixMilli() }, "events:read")
@@ -212,7 +215,7 @@ func TestWebSocket_CredentialOfAPage(t *testing.T) {
 // TestCredentials_OneInEveryPlace: a generated client sends its credential in each header that the OpenAPI document names, and in the session's cookie.
 func TestCredentials_OneInEveryPlace(t *testing.T) {
 	t.Parallel()
-	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, _ *authapi.Route) {
+	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, _ *route.Route) {
 		apitest.TrustLoopback(c)
 		c.Auth.CookieSessions = true
 	})
@@ -279,10 +282,10 @@ func importKey(e *apitest.API, secret string) string {
 // startSchemes serves one route for each list of places, at the path that is its key. Every request needs a credential.
 func startSchemes(t *testing.T, places map[string][]string, change func(*authapi.Config)) *apitest.API {
 	t.Helper()
-	return apitest.StartGateway(t, echoHeader, func(c *authapi.Config, r *authapi.Route) {
+	return apitest.StartGateway(t, echoHeader, func(c *authapi.Config, r *route.Route) {
 		apitest.TrustLoopback(c)
 		for path, list := range places {
-			c.Routes = append(c.Routes, authapi.Route{PathPrefix: path, Upstream: r.Upstream, Credentials: list})
+			c.Routes = append(c.Routes, route.Route{PathPrefix: path, Upstream: r.Upstream, Credentials: list})
 		}
 		change(c)
 	})
@@ -353,9 +356,9 @@ func TestSchemes(t *testing.T) {
 		if got := responses["gateway"].Body; strings.Contains(got, "Authorization:") != tt.passed || strings.Contains(got, key) {
 			t.Errorf("%s: the upstream got %s, want no key, and Authorization: %v", name, got, tt.passed)
 		}
-		described := authapi.Description{Method: "GET", Host: "a.example", Path: tt.path}
+		described := edge.Description{Method: "GET", Host: "a.example", Path: tt.path}
 		for pair := range slices.Chunk(headers, 2) {
-			described.Headers = append(described.Headers, authapi.HeaderPair{Name: strings.ToLower(pair[0]), Value: pair[1]})
+			described.Headers = append(described.Headers, web.HeaderPair{Name: strings.ToLower(pair[0]), Value: pair[1]})
 		}
 		a := e.Server.CheckDescribed(&described)
 		if got := e.Server.Withheld(&a, "authorization"); got == tt.passed {
@@ -398,7 +401,7 @@ func TestBasic_Limits(t *testing.T) {
 	e := startSchemes(t, map[string][]string{"/git": {"basic"}}, func(c *authapi.Config) {
 		c.Limit.Anonymous = apitest.Window(2, 86_400)
 		open := c.Routes[0]
-		open.PathPrefix, open.Rules = "/open", []authapi.RouteRule{{Methods: []string{"GET"}, Anonymous: true}}
+		open.PathPrefix, open.Rules = "/open", []route.RouteRule{{Methods: []string{"GET"}, Anonymous: true}}
 		c.Routes = append(c.Routes, open)
 	})
 	key := e.PutKey(nil, "events:read")
@@ -419,9 +422,9 @@ func TestBasic_Limits(t *testing.T) {
 
 func TestBasic_WebSocket(t *testing.T) {
 	t.Parallel()
-	e, handshakes := apitest.StartSocketGateway(t, func(_ *authapi.Config, r *authapi.Route) {
+	e, handshakes := apitest.StartSocketGateway(t, func(_ *authapi.Config, r *route.Route) {
 		r.Credentials = []string{"basic"}
-		r.CORS = &authapi.RouteCORS{CORSConfig: authapi.CORSConfig{Origins: []string{"https://listed.example"}}}
+		r.CORS = &route.RouteCORS{CORSConfig: web.CORSConfig{Origins: []string{"https://listed.example"}}}
 	})
 	var record state.APIKey
 	secret := e.PutKey(func(k *state.APIKey) { record = *k }, "events:read")

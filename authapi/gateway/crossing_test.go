@@ -19,6 +19,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/requestlog"
 	"sluice/limiter/longtest"
 )
@@ -212,14 +214,14 @@ func newCrossing(t *testing.T, perEvent int64) *crossing {
 	})
 	s.API = apitest.Start(t, func(c *authapi.Config) {
 		apitest.TrustLoopback(c)
-		open := authapi.Route{Name: "open", PathPrefix: "/open", Upstream: up.url, Timeout: apitest.ServerTimeout, IncludeUsage: true}
-		open.Rules = []authapi.RouteRule{{Methods: []string{"GET", "POST"}, Cost: routeCost}}
+		open := route.Route{Name: "open", PathPrefix: "/open", Upstream: up.url, Timeout: apitest.ServerTimeout, IncludeUsage: true}
+		open.Rules = []route.RouteRule{{Methods: []string{"GET", "POST"}, Cost: routeCost}}
 		bounded := open
 		bounded.Name, bounded.PathPrefix, bounded.MaxAnswerBytes = "bounded", "/bounded", 20
-		tokens := apitest.PolicyBy("tokens", apitest.Window(1e9, 3600), authapi.ByOrganization)
+		tokens := apitest.PolicyBy("tokens", apitest.Window(1e9, 3600), policy.ByOrganization)
 		tokens.Routes, tokens.Methods = []string{"open", "bounded"}, []string{"POST"}
 		tokens.Cost = authapi.CostSource{Fields: []string{"n|usage.total_tokens"}, Default: crossedDefault, PerEvent: perEvent}
-		c.Routes, c.Limit.Policies, c.Limit.APIKey = []authapi.Route{open, bounded}, []authapi.Policy{tokens}, apitest.Rule(1e9)
+		c.Routes, c.Limit.Policies, c.Limit.APIKey = []route.Route{open, bounded}, []policy.Policy{tokens}, apitest.Rule(1e9)
 	})
 	s.key = s.PutKey(nil)
 	return s

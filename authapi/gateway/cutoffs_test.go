@@ -14,6 +14,8 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/explain"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/requestlog"
 	"sluice/limiter/longtest"
 	"sluice/raftfsm/state"
@@ -73,32 +75,32 @@ func TestCutoffs_NameTheirSetting(t *testing.T) {
 	)
 	type (
 		config = authapi.Config
-		route  = authapi.Route
+		entry  = route.Route
 	)
 	for _, tt := range []struct {
 		setting, request, rest string
 		rival                  bool // another caller then sends the same request
-		change                 func(*config, *route)
+		change                 func(*config, *entry)
 	}{
-		{`routes.x.idle_timeout = "500ms"`, "GET /x/events", "\r\n", false, func(_ *config, r *route) { r.IdleTimeout = short }},
-		{`routes.x.idle_timeout = "3s"`, "PUT /x/upload", stalled, false, func(c *config, r *route) {
+		{`routes.x.idle_timeout = "500ms"`, "GET /x/events", "\r\n", false, func(_ *config, r *entry) { r.IdleTimeout = short }},
+		{`routes.x.idle_timeout = "3s"`, "PUT /x/upload", stalled, false, func(c *config, r *entry) {
 			c.ReadTimeout, r.IdleTimeout = longer, 3*time.Second
 		}},
-		{`http.read_timeout = "2s"`, "PUT /x/upload", stalled, false, func(c *config, r *route) {
+		{`http.read_timeout = "2s"`, "PUT /x/upload", stalled, false, func(c *config, r *entry) {
 			c.ReadTimeout, r.IdleTimeout = longer, time.Second
 		}},
-		{`routes.x.idle_timeout = "3s"`, "GET /x/endless", "\r\n", false, func(c *config, r *route) {
+		{`routes.x.idle_timeout = "3s"`, "GET /x/endless", "\r\n", false, func(c *config, r *entry) {
 			c.WriteTimeout, r.IdleTimeout = longer, 3*time.Second
 		}},
-		{`http.write_timeout = "3s"`, "GET /x/endless", "\r\n", false, func(c *config, r *route) {
+		{`http.write_timeout = "3s"`, "GET /x/endless", "\r\n", false, func(c *config, r *entry) {
 			c.WriteTimeout, r.IdleTimeout = 3*time.Second, longer
 		}},
-		{`routes.x.max_answer_bytes = 70000`, "GET /x/endless", "\r\n", false, func(_ *config, r *route) { r.MaxAnswerBytes = 70_000 }},
-		{`routes.x.websocket_idle_timeout = "500ms"`, "GET /x/socket", upgrade, false, func(_ *config, r *route) {
+		{`routes.x.max_answer_bytes = 70000`, "GET /x/endless", "\r\n", false, func(_ *config, r *entry) { r.MaxAnswerBytes = 70_000 }},
+		{`routes.x.websocket_idle_timeout = "500ms"`, "GET /x/socket", upgrade, false, func(_ *config, r *entry) {
 			r.WebSocketIdleTimeout = short
 		}},
-		{`routes.x.max_websockets = 1`, "GET /x/socket", upgrade, true, func(_ *config, r *route) { r.MaxWebSockets = 1 }},
-		{`routes.x.max_requests = 1`, "GET /x/events", "\r\n", true, func(_ *config, r *route) { r.MaxRequests = 1 }},
+		{`routes.x.max_websockets = 1`, "GET /x/socket", upgrade, true, func(_ *config, r *entry) { r.MaxWebSockets = 1 }},
+		{`routes.x.max_requests = 1`, "GET /x/events", "\r\n", true, func(_ *config, r *entry) { r.MaxRequests = 1 }},
 	} {
 		if tt.request == "GET /x/socket" && apitest.Bridged(t) {
 			continue // a WebSocket has its own HTTP/1.1 connection
@@ -106,7 +108,7 @@ func TestCutoffs_NameTheirSetting(t *testing.T) {
 		// The other cases have no timeout that a stall could overtake, and need the buffers of real sockets.
 		timed := tt.request != "GET /x/socket" && !strings.Contains(tt.setting, "max_answer_bytes")
 		t.Run(tt.request+" "+tt.setting, apitest.BubbledIf(timed, func(t *testing.T) {
-			e := newRoute(t, func(c *config, r *route) {
+			e := newRoute(t, func(c *config, r *entry) {
 				r.WebSocket = true
 				tt.change(c, r)
 			}, newScript(t, stubborn).url)
@@ -129,7 +131,7 @@ func TestCutoffs_NameTheirSetting(t *testing.T) {
 // A slow upload stays until its place is needed. Then it goes before any stream, even for its own caller.
 func TestUploads_SlowOneMakesRoomFirst(t *testing.T) {
 	apitest.InBubble(t, func(t *testing.T) {
-		e := newRoute(t, func(c *authapi.Config, r *authapi.Route) {
+		e := newRoute(t, func(c *authapi.Config, r *route.Route) {
 			c.ReadTimeout, r.MaxRequests = 2*time.Second, 3
 		}, newScript(t, stubborn).url)
 		key := e.PutKey(nil)
@@ -161,7 +163,7 @@ func TestDownloads_SlowReaderDoesNotPause_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	const idle = 4 * time.Second
-	e := newRoute(t, func(c *authapi.Config, r *authapi.Route) { c.WriteTimeout, r.IdleTimeout = idle, idle }, newScript(t, stubborn).url)
+	e := newRoute(t, func(c *authapi.Config, r *route.Route) { c.WriteTimeout, r.IdleTimeout = idle, idle }, newScript(t, stubborn).url)
 	conn, r := dial(e, "")
 	conn.(*net.TCPConn).SetReadBuffer(64 << 10)
 	io.WriteString(conn, "GET /x/endless HTTP/1.1\r\nHost: a\r\nX-API-Key: "+e.PutKey(nil)+"\r\n\r\n")
@@ -178,7 +180,7 @@ func TestDownloads_SlowReaderDoesNotPause_Long(t *testing.T) {
 // Lost access ends a single download. Its token's expiry, a changed route and another caller do not.
 func TestDownloads_EndOnlyWithAccess(t *testing.T) {
 	t.Parallel()
-	f := newFeed(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxRequests = 2 })
+	f := newFeed(t, func(_ *authapi.Config, r *route.Route) { r.MaxRequests = 2 })
 	if err := f.Server.Maintain(t.Context()); err != nil { // it makes the key that signs tokens
 		t.Fatal(err)
 	}
@@ -208,7 +210,7 @@ func TestUpstreams_LogNamesTheCureForClosedConnections(t *testing.T) {
 	s := newScript(t, func(n int64, conn net.Conn, r *bufio.Reader, req *http.Request) bool {
 		return n == 1 && good(n, conn, r, req)
 	})
-	e := newRoute(t, func(c *authapi.Config, _ *authapi.Route) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) }, s.url)
+	e := newRoute(t, func(c *authapi.Config, _ *route.Route) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) }, s.url)
 	for _, want := range []int{200, 502, 502} { // only the second has a reused connection
 		e.Want(e.Do("POST", "/x", ""), want, "")
 	}
@@ -221,11 +223,11 @@ func TestUpstreams_LogNamesTheCureForClosedConnections(t *testing.T) {
 func TestUploads_ThatAreReadAheadCountForMaxRequests(t *testing.T) {
 	for name, rest := range map[string]string{"blanks": "\r\n ", "gzip": "Content-Encoding: gzip\r\n\r\n\x1f"} {
 		t.Run(name, apitest.Bubbled(func(t *testing.T) {
-			e := newRoute(t, func(c *authapi.Config, r *authapi.Route) {
+			e := newRoute(t, func(c *authapi.Config, r *route.Route) {
 				c.ReadTimeout, r.IdleTimeout, r.IncludeUsage, r.MaxRequests = 2*time.Second, time.Hour, true, 1
-				tokens := apitest.PolicyBy("tokens", apitest.Window(1e6, 3600), authapi.ByOrganization)
+				tokens := apitest.PolicyBy("tokens", apitest.Window(1e6, 3600), policy.ByOrganization)
 				tokens.Routes, tokens.Cost = []string{r.Name}, authapi.CostSource{Fields: []string{"usage.total_tokens"}, Default: 1}
-				c.Limit.Policies = []authapi.Policy{tokens}
+				c.Limit.Policies = []policy.Policy{tokens}
 			}, newScript(t, stubborn).url)
 			key := e.PutKey(nil)
 			dial(e, "POST /x/upload HTTP/1.1\r\nHost: a\r\nX-API-Key: "+key+"\r\nContent-Length: 100000\r\n"+rest)

@@ -11,9 +11,11 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/edge"
+	"sluice/authapi/policy"
 	"sluice/authapi/requestlog"
+	"sluice/authapi/web"
 	"sluice/limiter"
 )
 
@@ -166,8 +168,8 @@ var endings = map[string][]ending{
 		return s.Send(method, "/api/v1/auth/verify/envoy"+path, s.key, nil).Status
 	}),
 	"Envoy over gRPC": checks(served(routeCost), func(s *billingFixture, method, path string) int {
-		headers := []authapi.HeaderPair{{Name: "x-api-key", Value: s.key}}
-		return s.Server.CheckDescribed(&authapi.Description{Method: method, Host: "a", Path: path, Headers: headers}).Status
+		headers := []web.HeaderPair{{Name: "x-api-key", Value: s.key}}
+		return s.Server.CheckDescribed(&edge.Description{Method: method, Host: "a", Path: path, Headers: headers}).Status
 	}),
 	"verify":             checks(served(routeCost), verifies("", 0)),
 	"verify with a cost": checks(stated(highCost), verifies("cost", highCost)),
@@ -297,7 +299,7 @@ func TestEndings_PayOnlyForBytesThatArrive(t *testing.T) {
 			t.Run(fmt.Sprint(framing, "/", size), func(t *testing.T) {
 				t.Parallel()
 				s := newBillingFixture(t)
-				s.changePolicies(func(p *authapi.Policy) { p.Cost.PerEvent, p.Cost.Default = 1, 50_000 })
+				s.changePolicies(func(p *policy.Policy) { p.Cost.PerEvent, p.Cost.Default = 1, 50_000 })
 				s.upstream(steps...)
 				got, _ := io.Copy(io.Discard, s.response(s.begin("POST", "/llm", withBody), "POST").Body)
 				costs := s.awaitRecords(1)[0].Costs

@@ -17,6 +17,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/route"
 	"sluice/limiter/longtest"
 )
 
@@ -100,7 +101,7 @@ func TestExchange_EventStream(t *testing.T) {
 			io.WriteString(w, "data: "+event+"\n\n")
 			w.(http.Flusher).Flush()
 		}
-	}, func(_ *authapi.Config, r *authapi.Route) { r.MaxAnswerBytes = 1000 }) // which holds other responses back
+	}, func(_ *authapi.Config, r *route.Route) { r.MaxAnswerBytes = 1000 }) // which holds other responses back
 	resp, err := e.Client.Get("http://" + e.Addr + "/api/v1/events") // returns with the header
 	if err != nil {
 		t.Fatal(err)
@@ -176,7 +177,7 @@ func TestExchange_SteadyUploadBesideAResponse(t *testing.T) {
 				}
 				return false
 			})
-			e := newRoute(t, func(c *authapi.Config, r *authapi.Route) {
+			e := newRoute(t, func(c *authapi.Config, r *route.Route) {
 				c.ReadTimeout, r.Timeout, r.IdleTimeout, r.MaxAnswerBytes = 2*timeout, timeout, timeout, tt.maxAnswerBytes
 			}, s.url)
 			conn, r := dial(e, "PUT /x HTTP/1.1\r\nHost: a\r\nX-API-Key: "+e.PutKey(nil)+"\r\nTransfer-Encoding: chunked\r\n\r\n")
@@ -251,7 +252,7 @@ func uploadToSlowUpstream(t *testing.T) {
 		return true
 	})
 	const size = 16 << 20 // more than the sockets in between hold
-	e := newRoute(t, func(c *authapi.Config, _ *authapi.Route) { c.ReadTimeout = 500 * time.Millisecond }, s.url)
+	e := newRoute(t, func(c *authapi.Config, _ *route.Route) { c.ReadTimeout = 500 * time.Millisecond }, s.url)
 	resp, err := e.Client.Post("http://"+e.Addr+"/x", "text/plain", io.LimitReader(repeat("0123456789abcdef"), size))
 	if err != nil {
 		t.Fatal(err)
@@ -272,7 +273,7 @@ func TestExchange_NobodyReads(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { ln.Close() }) // whose queue takes connections that nobody accepts
-		e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) {
+		e := newRoute(t, func(_ *authapi.Config, r *route.Route) {
 			r.Timeout, r.IdleTimeout, r.Retries = 300*time.Millisecond, 300*time.Millisecond, -1
 		}, "http://"+ln.Addr().String())
 		conn, r := dial(e, "POST /x HTTP/1.1\r\nHost: a\r\nContent-Length: "+strconv.FormatInt(size, 10)+"\r\n\r\n")
@@ -296,7 +297,7 @@ func TestExchange_LongSilence(t *testing.T) {
 			io.WriteString(w, "a")
 			w.(http.Flusher).Flush()
 			time.Sleep(400 * time.Millisecond) // is what is under test
-		}, func(c *authapi.Config, _ *authapi.Route) { c.WriteTimeout = 100 * time.Millisecond })
+		}, func(c *authapi.Config, _ *route.Route) { c.WriteTimeout = 100 * time.Millisecond })
 		if a := e.Do("GET", "/api/v1/events", ""); a.Status != 200 || a.Body != "a" {
 			t.Errorf("%d %q", a.Status, a.Body)
 		}
@@ -333,7 +334,7 @@ func TestExchange_ResponseLimit(t *testing.T) {
 				io.WriteString(conn, tt.response)
 				return false
 			})
-			e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxAnswerBytes = tt.limit }, s.url)
+			e := newRoute(t, func(_ *authapi.Config, r *route.Route) { r.MaxAnswerBytes = tt.limit }, s.url)
 			resp, err := e.Client.Get("http://" + e.Addr + "/x")
 			if err != nil {
 				t.Fatal(err)
@@ -402,7 +403,7 @@ func TestExchange_HTTP10CutShort(t *testing.T) {
 	certified := httptest.NewTLSServer(nil) // only its certificate is used
 	certified.Close()
 	for _, secure := range []bool{false, true} {
-		e := newRoute(t, func(c *authapi.Config, _ *authapi.Route) {
+		e := newRoute(t, func(c *authapi.Config, _ *route.Route) {
 			if secure {
 				c.TLS = &tls.Config{Certificates: certified.TLS.Certificates}
 			}
@@ -461,7 +462,7 @@ func TestExchange_Continue(t *testing.T) {
 	e := apitest.StartGateway(t, func(w http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)
 		bodies <- string(b) + r.Header.Get("Expect")
-	}, func(_ *authapi.Config, r *authapi.Route) { r.MaxBodyBytes = 1000 })
+	}, func(_ *authapi.Config, r *route.Route) { r.MaxBodyBytes = 1000 })
 	writer, reader := e.PutKey(nil, "events:write"), e.PutKey(nil, "events:read")
 	for _, tt := range []struct {
 		name, key, framing string
@@ -530,7 +531,7 @@ func TestExchange_ManyDownloads_Long(t *testing.T) {
 				return
 			}
 		}
-	}, func(c *authapi.Config, r *authapi.Route) {
+	}, func(c *authapi.Config, r *route.Route) {
 		c.Limit.Anonymous = apitest.Rule(1e9)
 		c.MaxConnsPerIP = downloads + 100
 		c.ReadTimeout, c.WriteTimeout = 2*time.Minute, 2*time.Minute // the machine may be slow, and this is not about that

@@ -19,6 +19,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/route"
 )
 
 func TestGateway_Request(t *testing.T) {
@@ -87,7 +88,7 @@ func TestGateway_TrustedProxyIsBelieved(t *testing.T) {
 	t.Parallel()
 	seen := make(chan *http.Request, 1)
 	e := apitest.StartGateway(t, func(w http.ResponseWriter, r *http.Request) { seen <- r.Clone(r.Context()) },
-		func(c *authapi.Config, r *authapi.Route) { apitest.TrustLoopback(c); r.StripPrefix = true })
+		func(c *authapi.Config, r *route.Route) { apitest.TrustLoopback(c); r.StripPrefix = true })
 	a := e.Do("GET", "/api/v1/events", "", "X-Forwarded-For", "203.0.113.9", "X-Forwarded-Proto", "https", "X-Forwarded-Host", "shop.example", "X-Request-Id", "from-the-proxy")
 	if a.Status != 200 {
 		t.Fatalf("status %d; %s", a.Status, a.Body)
@@ -221,7 +222,7 @@ func TestGateway_FirstBytesBeforeTheLast(t *testing.T) {
 func TestGateway_BodyLimit(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartGateway(t, func(w http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) },
-		func(_ *authapi.Config, r *authapi.Route) { r.MaxBodyBytes = 1000 })
+		func(_ *authapi.Config, r *route.Route) { r.MaxBodyBytes = 1000 })
 	key := e.PutKey(nil, "events:write")
 	post := func(n, length int64) apitest.Answer {
 		body, _ := pattern(n)
@@ -254,9 +255,9 @@ func TestGateway_UpstreamFailures(t *testing.T) {
 			case "/base/api/v1/events/abort":
 				panic(http.ErrAbortHandler)
 			}
-		}, func(c *authapi.Config, r *authapi.Route) {
+		}, func(c *authapi.Config, r *route.Route) {
 			r.Timeout = 200 * time.Millisecond
-			c.Routes = append(c.Routes, authapi.Route{Name: "dead", PathPrefix: "/dead", Upstream: "http://" + deadAddress(t)})
+			c.Routes = append(c.Routes, route.Route{Name: "dead", PathPrefix: "/dead", Upstream: "http://" + deadAddress(t)})
 		})
 		defer close(release)
 		key := e.PutKey(nil, "*")
@@ -333,7 +334,7 @@ func TestGateway_Retry(t *testing.T) {
 	}()
 	e := apitest.Start(t, func(c *authapi.Config) {
 		c.Limit.Anonymous = apitest.Rule(1000)
-		c.Routes = []authapi.Route{{PathPrefix: "/x", Upstream: "http://" + ln.Addr().String(), Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}}}}
+		c.Routes = []route.Route{{PathPrefix: "/x", Upstream: "http://" + ln.Addr().String(), Rules: []route.RouteRule{{Methods: []string{"*"}, Anonymous: true}}}}
 	})
 	for i := range 4 {
 		if a := e.Do("GET", "/x", ""); a.Status != 200 || a.Body != "ok" {
@@ -380,27 +381,27 @@ func TestGateway_HeadAndEmpty(t *testing.T) {
 
 func TestNew_RefusesImpossibleRoutes(t *testing.T) {
 	t.Parallel()
-	for name, route := range map[string]authapi.Route{
+	for name, entry := range map[string]route.Route{
 		"path":     {PathPrefix: "api"},
 		"dots":     {PathPrefix: "/a/../b"},
 		"scheme":   {PathPrefix: "/a", Upstream: "ftp://x"},
 		"host":     {PathPrefix: "/a", Upstream: "http:///x"},
 		"user":     {PathPrefix: "/a", Upstream: "http://u:secret@x"},
 		"query":    {PathPrefix: "/a", Upstream: "http://x?y"},
-		"scope":    {PathPrefix: "/a", Rules: []authapi.RouteRule{{Methods: []string{"GET"}, Scopes: []string{"events"}}}},
-		"methods":  {PathPrefix: "/a", Rules: []authapi.RouteRule{{}}},
-		"cost":     {PathPrefix: "/a", Rules: []authapi.RouteRule{{Methods: []string{"GET"}, Cost: -1}}},
+		"scope":    {PathPrefix: "/a", Rules: []route.RouteRule{{Methods: []string{"GET"}, Scopes: []string{"events"}}}},
+		"methods":  {PathPrefix: "/a", Rules: []route.RouteRule{{}}},
+		"cost":     {PathPrefix: "/a", Rules: []route.RouteRule{{Methods: []string{"GET"}, Cost: -1}}},
 		"negative": {PathPrefix: "/a", Timeout: -1},
 	} {
-		cfg, _, _, _ := apitest.NewConfig(func(c *authapi.Config) { c.Routes = []authapi.Route{route} })
+		cfg, _, _, _ := apitest.NewConfig(func(c *authapi.Config) { c.Routes = []route.Route{entry} })
 		if _, err := authapi.New(cfg); err == nil {
-			t.Errorf("%s: New took %+v", name, route)
+			t.Errorf("%s: New took %+v", name, entry)
 		} else if strings.Contains(err.Error(), "secret") {
 			t.Errorf("%s: error tells a secret: %v", name, err)
 		}
 	}
 	cfg, _, _, _ := apitest.NewConfig(func(c *authapi.Config) {
-		c.Routes = []authapi.Route{{Name: "a", PathPrefix: "/x"}, {Name: "b", PathPrefix: "/x/"}}
+		c.Routes = []route.Route{{Name: "a", PathPrefix: "/x"}, {Name: "b", PathPrefix: "/x/"}}
 	})
 	if _, err := authapi.New(cfg); err == nil {
 		t.Error("New took two routes of the same path")
@@ -412,13 +413,13 @@ func TestGateway_TLSUpstream(t *testing.T) {
 	up := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "over TLS") }))
 	defer up.Close()
 	e := apitest.Start(t, func(c *authapi.Config) {
-		c.Routes = []authapi.Route{{PathPrefix: "/x", Upstream: up.URL, Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}}}}
+		c.Routes = []route.Route{{PathPrefix: "/x", Upstream: up.URL, Rules: []route.RouteRule{{Methods: []string{"*"}, Anonymous: true}}}}
 	})
 	e.Want(e.Do("GET", "/x", ""), 502, "bad_gateway") // nobody vouches for the certificate
 	pool := x509.NewCertPool()
 	pool.AddCert(up.Certificate())
 	trusting := apitest.Start(t, func(c *authapi.Config) {
-		c.Routes = []authapi.Route{{PathPrefix: "/x", Upstream: up.URL, UpstreamCA: pool, Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}}}}
+		c.Routes = []route.Route{{PathPrefix: "/x", Upstream: up.URL, UpstreamCA: pool, Rules: []route.RouteRule{{Methods: []string{"*"}, Anonymous: true}}}}
 	})
 	if a := trusting.Do("GET", "/x/y?z", ""); a.Status != 200 || a.Body != "over TLS" {
 		t.Errorf("answer %d %q", a.Status, a.Body)
@@ -440,8 +441,8 @@ func TestGateway_ClientGoesAway(t *testing.T) {
 		arrived <- struct{}{}
 		_, err := io.Copy(io.Discard, r.Body)
 		result <- err
-	}, func(_ *authapi.Config, r *authapi.Route) {
-		r.Rules = []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}}
+	}, func(_ *authapi.Config, r *route.Route) {
+		r.Rules = []route.RouteRule{{Methods: []string{"*"}, Anonymous: true}}
 	})
 	for _, framing := range []string{"Content-Length: 100000", "Transfer-Encoding: chunked"} {
 		conn, err := net.Dial("tcp", e.Addr)
@@ -477,7 +478,7 @@ func testRetryOffer(t *testing.T) {
 			w.Header().Set("X-Accel-Redirect", r.URL.Query().Get("to"))
 			w.WriteHeader(503)
 			io.WriteString(w, "busy"+r.Header.Get("X-Forwarded-Retry"))
-		}, func(c *authapi.Config, _ *authapi.Route) {
+		}, func(c *authapi.Config, _ *route.Route) {
 			if trusted {
 				apitest.TrustLoopback(c)
 			}

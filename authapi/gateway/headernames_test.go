@@ -9,6 +9,8 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/authapi/edge/identity"
+	"sluice/authapi/policy/route"
 )
 
 // spellings are all ways to write a name that CGI makes one variable of: each character that a name may have in the place of the hyphens,
@@ -28,9 +30,9 @@ func spellings(name string) []string {
 func TestGateway_OtherSpellings(t *testing.T) {
 	t.Parallel()
 	seen := make(chan http.Header, 1)
-	names := authapi.IdentityHeaders{Method: "X-How", User: "Remote-Id", Organization: "X-Tenant-Id", Key: "X-With", Scopes: "Remote-Rights"}
+	names := identity.Headers{Method: "X-How", User: "Remote-Id", Organization: "X-Tenant-Id", Key: "X-With", Scopes: "Remote-Rights"}
 	e := apitest.StartGateway(t, func(_ http.ResponseWriter, r *http.Request) { seen <- r.Header.Clone() },
-		func(c *authapi.Config, _ *authapi.Route) { c.Identity = names })
+		func(c *authapi.Config, _ *route.Route) { c.Identity = names })
 	for _, name := range []string{
 		names.Method, names.User, names.Organization, names.Key, names.Scopes, "X-Auth-User", "X-Auth-Request-User", "Remote-User", "Remote-Groups",
 		"X-API-Key", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Prefix", "X-Real-IP", "X-Request-Id", "X-Original-URL", "X-Rewrite-URL",
@@ -58,10 +60,10 @@ func TestGateway_ReplacedHeadersComeOnce(t *testing.T) {
 	seen := make(chan http.Header, 1)
 	i := issuertest.Start(t, issuertest.Okta)
 	e := apitest.StartGateway(t, func(_ http.ResponseWriter, r *http.Request) { seen <- r.Header.Clone() },
-		func(c *authapi.Config, r *authapi.Route) {
+		func(c *authapi.Config, r *route.Route) {
 			apitest.TrustIssuer(c, i)
 			c.Issuers[0].Headers = map[string]string{"X-Auth-Environment": "stage", "X-Stage": "stage"}
-			r.PathPrefix, r.Rules = "/x", []authapi.RouteRule{{Methods: []string{"*"}}}
+			r.PathPrefix, r.Rules = "/x", []route.RouteRule{{Methods: []string{"*"}}}
 			r.UpstreamHeaders = map[string]string{"X-Auth-Organization": "ours", "X-Auth-User": "", "X-Unset": ""}
 		})
 	token := i.Token(issuertest.M{"stage": "blue"})

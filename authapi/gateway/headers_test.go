@@ -8,11 +8,12 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/route"
 )
 
 func TestHeaders_CookiesPassUnchanged(t *testing.T) {
 	t.Parallel()
-	e := newRoute(t, func(c *authapi.Config, _ *authapi.Route) { c.Auth.CookieSessions = true }, apitest.CookieEcho(t))
+	e := newRoute(t, func(c *authapi.Config, _ *route.Route) { c.Auth.CookieSessions = true }, apitest.CookieEcho(t))
 	const odd = `consent={"ads":false}; name="a b";tight=1;  list="x;y"; flag; ü=\; from=sluice`
 	for sent, want := range map[string]string{
 		odd:                                odd,
@@ -50,7 +51,7 @@ func TestHeaders_OfAResponse(t *testing.T) {
 	}
 	up := apitest.RawUpstream(t, response+"Content-Length: 0\r\n\r\n")
 	application := newRoute(t, nil, up).Do("GET", "/x", "").Header
-	provider := newRoute(t, func(_ *authapi.Config, r *authapi.Route) {
+	provider := newRoute(t, func(_ *authapi.Config, r *route.Route) {
 		r.UpstreamHeaders = map[string]string{"Authorization": "Bearer ours"}
 	}, up).Do("GET", "/x", "").Header
 	for _, row := range rows {

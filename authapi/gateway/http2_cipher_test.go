@@ -13,11 +13,12 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/route"
 )
 
 func TestHTTP2_RefusesProhibitedCiphers(t *testing.T) {
 	t.Parallel()
-	s := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, _ *authapi.Route) {
+	s := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, _ *route.Route) {
 		apitest.HTTPS(c)
 		c.TLS.MinVersion = tls.VersionTLS12
 	})

@@ -16,6 +16,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/requestlog"
 	"sluice/limiter/longtest"
 )
@@ -107,14 +109,14 @@ type outcome struct {
 func (l *mixedLoad) run(t *testing.T, connect func(s *site, down, up *wire) func() func(call) delivery) (o outcome) {
 	apitest.InBubble(t, func(t *testing.T) {
 		tokens := apitest.Window(1e6, 30*86400)
-		s := newSite(t, func(c *authapi.Config, r *authapi.Route) {
+		s := newSite(t, func(c *authapi.Config, r *route.Route) {
 			r.Upstream, r.StripPrefix, r.IdleTimeout = apitest.StartUpstream(t, l.upstream()), true, time.Minute
 			if l.workers > 0 { // the order of the queue would decide who times out
 				r.Timeout, r.IdleTimeout = 20*time.Minute, 20*time.Minute
 			}
-			r.Rules = append(r.Rules, authapi.RouteRule{Methods: []string{publicMethod}, Anonymous: true})
-			c.Limit.Policies = []authapi.Policy{{
-				Name: "tokens", By: []authapi.Dimension{authapi.ByOrganization}, Routes: []string{r.Name}, Methods: []string{paidMethod}, Rule: tokens,
+			r.Rules = append(r.Rules, route.RouteRule{Methods: []string{publicMethod}, Anonymous: true})
+			c.Limit.Policies = []policy.Policy{{
+				Name: "tokens", By: []policy.Dimension{policy.ByOrganization}, Routes: []string{r.Name}, Methods: []string{paidMethod}, Rule: tokens,
 				Cost: authapi.CostSource{Fields: []string{"n"}, Default: 1000},
 			}}
 		})

@@ -17,6 +17,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/requestlog"
 )
 
@@ -136,10 +138,10 @@ func TestHTTP2_BusySiblingsKeepNoStreamForEver(t *testing.T) {
 		"revoked":             {siblings: 40, revoke: true, most: 2 * time.Second},
 	} {
 		t.Run(name, apitest.Bubbled(func(t *testing.T) {
-			s := newSite(t, func(c *authapi.Config, r *authapi.Route) {
+			s := newSite(t, func(c *authapi.Config, r *route.Route) {
 				if tt.paid {
-					c.Limit.Policies = []authapi.Policy{{
-						Name: "tokens", By: []authapi.Dimension{authapi.ByOrganization}, Routes: []string{r.Name}, Methods: []string{"POST"}, Rule: tokens,
+					c.Limit.Policies = []policy.Policy{{
+						Name: "tokens", By: []policy.Dimension{policy.ByOrganization}, Routes: []string{r.Name}, Methods: []string{"POST"}, Rule: tokens,
 						Cost: authapi.CostSource{Fields: []string{"n"}, Default: 77},
 					}}
 				}
@@ -240,7 +242,7 @@ func TestHTTP2_AnAddressHasABoundedBacklog(t *testing.T) {
 	refusedByGo := []string{"connection", "close"}
 	noWindow := http2.Setting{ID: http2.SettingInitialWindowSize}
 	newPublicSite := func(t *testing.T) *site {
-		s := newSite(t, func(c *authapi.Config, r *authapi.Route) {
+		s := newSite(t, func(c *authapi.Config, r *route.Route) {
 			apitest.TrustLoopback(c)
 			c.ProxyProtocol, r.Rules[1].Anonymous = true, true
 		})
@@ -272,7 +274,7 @@ func TestHTTP2_AnAddressHasABoundedBacklog(t *testing.T) {
 		}))
 	}
 	t.Run("a trusted proxy", apitest.Bubbled(func(t *testing.T) {
-		s := newSite(t, func(c *authapi.Config, _ *authapi.Route) { apitest.TrustLoopback(c) })
+		s := newSite(t, func(c *authapi.Config, _ *route.Route) { apitest.TrustLoopback(c) })
 		s.holdBacklog(0)
 		if got, open := s.connectFrames(noWindow).accepts(refusedByGo...), s.Server.Connections().Open; got != 20 || open != 6 {
 			t.Errorf("the node has read %d of 20 requests, and %d of 6 connections are open", got, open)

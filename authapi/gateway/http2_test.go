@@ -25,6 +25,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/limiter/longtest"
 )
 
@@ -50,9 +52,9 @@ const (
 	largeWindow = 4<<20 - 1
 )
 
-func newSite(t *testing.T, change func(*authapi.Config, *authapi.Route)) *site {
+func newSite(t *testing.T, change func(*authapi.Config, *route.Route)) *site {
 	s := &site{released: make(chan struct{})}
-	s.API = apitest.StartGateway(t, s.serve, func(c *authapi.Config, r *authapi.Route) {
+	s.API = apitest.StartGateway(t, s.serve, func(c *authapi.Config, r *route.Route) {
 		apitest.HTTPS(c)
 		c.ReadTimeout, c.WriteTimeout, c.IdleTimeout = 5*time.Second, 10*time.Second, time.Hour
 		c.Limit.Anonymous, c.Limit.APIKey = apitest.Rule(1e9), apitest.Rule(1e9)
@@ -246,7 +248,7 @@ func TestHTTP2_DeadlinesCountOnlyWhileReadingOrWriting(t *testing.T) {
 
 func TestHTTP2_AStalledUploadEndsAlone(t *testing.T) {
 	apitest.InBubble(t, func(t *testing.T) {
-		s := newSite(t, func(_ *authapi.Config, r *authapi.Route) { r.IdleTimeout = 20 * time.Second })
+		s := newSite(t, func(_ *authapi.Config, r *route.Route) { r.IdleTimeout = 20 * time.Second })
 		c := s.connect(smallWindow)
 		upload := func(pause time.Duration) io.Reader { return io.MultiReader(pausedBody(t, pause)) } // it has no length, so it is not short
 		if got := c.fetch("echo", s.key, upload(19*time.Second)); got != "200 ab" {
@@ -317,7 +319,7 @@ func TestHTTP2_ABlockedSocketWithoutStreamsEnds(t *testing.T) {
 
 func TestHTTP2_EachStepRenewsThePause(t *testing.T) {
 	apitest.InBubble(t, func(t *testing.T) {
-		s := newSite(t, func(_ *authapi.Config, r *authapi.Route) { r.IdleTimeout = 10 * time.Second })
+		s := newSite(t, func(_ *authapi.Config, r *route.Route) { r.IdleTimeout = 10 * time.Second })
 		c := s.connect(largeWindow)
 		c.line.rate.Store(2500) // under seven seconds for a step, and thirteen for a piece
 		if n, err := io.Copy(io.Discard, c.open("400000", s.key)); err != nil {
@@ -330,7 +332,7 @@ func TestHTTP2_EachStepRenewsThePause(t *testing.T) {
 func TestHTTP2_ASteadyReaderDoesNotPause_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	s := newSite(t, func(c *authapi.Config, r *authapi.Route) { c.WriteTimeout, r.IdleTimeout = time.Second, 4*time.Second })
+	s := newSite(t, func(c *authapi.Config, r *route.Route) { c.WriteTimeout, r.IdleTimeout = time.Second, 4*time.Second })
 	c := s.connect(1 << 30)
 	c.line.rate.Store(100_000)
 	body := c.open("30000000", s.key)
@@ -369,7 +371,7 @@ func TestHTTP2_StreamsShareTheLowestSpeed(t *testing.T) {
 
 func TestHTTP2_ARefusalSendsNobodyAway(t *testing.T) {
 	apitest.InBubble(t, func(t *testing.T) {
-		s := newSite(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxBodyBytes = 100 })
+		s := newSite(t, func(_ *authapi.Config, r *route.Route) { r.MaxBodyBytes = 100 })
 		c := s.connect(smallWindow)
 		if got := c.fetch("echo", s.key, io.MultiReader(bytes.NewReader(make([]byte, 1<<20)))); !strings.HasPrefix(got, "413 ") {
 			t.Errorf("a long body got %q, want a 413", got)
@@ -432,7 +434,7 @@ func TestHTTP2_StreamsHaveTheBoundsOfConnections(t *testing.T) {
 		"of a trusted proxy": func(c *authapi.Config) { apitest.TrustLoopback(c); c.MaxConns, c.MaxConnsPerIP = 8, 2 },
 	} {
 		t.Run(name, apitest.Bubbled(func(t *testing.T) {
-			s := newSite(t, func(c *authapi.Config, _ *authapi.Route) { bound(c) })
+			s := newSite(t, func(c *authapi.Config, _ *route.Route) { bound(c) })
 			clients := []*client{s.connect(smallWindow), s.connect(smallWindow)}
 			var all sync.WaitGroup
 			for i := range 12 {
@@ -453,10 +455,10 @@ func TestHTTP2_ReadingOnForACostBlocksNoOtherCaller(t *testing.T) {
 	apitest.InBubble(t, func(t *testing.T) {
 		const left = 300 // more than a connection's streams
 		tokens := apitest.Window(1e6, 86400)
-		s := newSite(t, func(c *authapi.Config, r *authapi.Route) {
+		s := newSite(t, func(c *authapi.Config, r *route.Route) {
 			c.MaxConnsPerIP = left + 1
-			c.Limit.Policies = []authapi.Policy{{
-				Name: "tokens", By: []authapi.Dimension{authapi.ByOrganization}, Routes: []string{r.Name}, Methods: []string{"GET"}, Rule: tokens,
+			c.Limit.Policies = []policy.Policy{{
+				Name: "tokens", By: []policy.Dimension{policy.ByOrganization}, Routes: []string{r.Name}, Methods: []string{"GET"}, Rule: tokens,
 				Cost: authapi.CostSource{Fields: []string{"n"}, Default: 77},
 			}}
 		})
@@ -635,7 +637,7 @@ func TestHTTP2_AFloodLeavesMemoryBounded_Long(t *testing.T) {
 	}
 	for name, resets := range map[string]bool{"resets at once": true, "never reads": false} {
 		t.Run(name, func(t *testing.T) {
-			s := newSite(t, func(c *authapi.Config, _ *authapi.Route) { apitest.TrustLoopback(c); c.ProxyProtocol = true })
+			s := newSite(t, func(c *authapi.Config, _ *route.Route) { apitest.TrustLoopback(c); c.ProxyProtocol = true })
 			s.from = "203.0.113.1"
 			other, before, end := s.connect(smallWindow), inUse(), time.Now().Add(flooding)
 			s.from = "203.0.113.2"

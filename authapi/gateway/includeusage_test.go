@@ -13,6 +13,8 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/gateway/chatusage"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/requestlog"
 )
 
@@ -44,12 +46,12 @@ func chatModel(w http.ResponseWriter, r *http.Request) {
 func TestIncludeUsage(t *testing.T) {
 	t.Parallel()
 	rule := apitest.Window(1e6, 3600)
-	e := apitest.StartGateway(t, chatModel, func(c *authapi.Config, r *authapi.Route) {
+	e := apitest.StartGateway(t, chatModel, func(c *authapi.Config, r *route.Route) {
 		r.IncludeUsage = true
-		tokens := apitest.PolicyBy("tokens", rule, authapi.ByOrganization)
+		tokens := apitest.PolicyBy("tokens", rule, policy.ByOrganization)
 		tokens.Routes = []string{r.Name}
 		tokens.Cost = authapi.CostSource{Header: "X-Cost", Fields: []string{"usage.total_tokens"}, Default: defaultCost}
-		c.Limit.Policies = []authapi.Policy{tokens}
+		c.Limit.Policies = []policy.Policy{tokens}
 	})
 	key, picture := e.PutKey(nil, "events:write"), strings.Repeat("x", 100_000)
 	for name, tt := range map[string]struct{ body, want string }{
@@ -108,11 +110,11 @@ func TestIncludeUsage_ByPath(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			rule := apitest.Window(1e6, 3600)
-			e := apitest.StartGateway(t, tt.upstream, func(c *authapi.Config, r *authapi.Route) {
+			e := apitest.StartGateway(t, tt.upstream, func(c *authapi.Config, r *route.Route) {
 				r.IncludeUsageByPath = tt.byPath
-				tokens := apitest.PolicyBy("tokens", rule, authapi.ByOrganization)
+				tokens := apitest.PolicyBy("tokens", rule, policy.ByOrganization)
 				tokens.Routes, tokens.Cost = []string{r.Name}, tt.source
-				c.Limit.Policies = []authapi.Policy{tokens}
+				c.Limit.Policies = []policy.Policy{tokens}
 			})
 			a := e.Send("POST", "/api/v1/events"+tt.path, e.PutKey(nil, "events:write"), apitest.Object{"stream": true})
 			if a.Status != http.StatusOK || strings.Contains(a.Body, "total_tokens") {
@@ -185,8 +187,8 @@ func TestIncludeUsage_UnreadableRequest(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newBillingFixture(t)
-			s.changePolicies(func(p *authapi.Policy) { p.Cost.PerEvent = eventCost })
-			s.changeRoute(func(r *authapi.Route) { r.IncludeUsage = true })
+			s.changePolicies(func(p *policy.Policy) { p.Cost.PerEvent = eventCost })
+			s.changeRoute(func(r *route.Route) { r.IncludeUsage = true })
 			s.upstream(tt.upstream)
 			io.Copy(io.Discard, s.response(s.begin("POST", "/llm", tt.request), "POST").Body)
 			if got := s.awaitRecords(1)[0].Costs; !slices.Contains(got, tt.want) {

@@ -10,6 +10,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/internal/testhook"
+	"sluice/authapi/policy/route"
 )
 
 // The process stands still during a dial, and notices the timeout only afterwards. The upstream has not failed.
@@ -28,7 +29,7 @@ func TestDial_APauseIsNotATimeout(t *testing.T) {
 				time.Sleep(took)
 				return nil, &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded}
 			}
-			e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.ConnectTimeout, r.Retries = connect, -1 }, newScript(t, good).url)
+			e := newRoute(t, func(_ *authapi.Config, r *route.Route) { r.ConnectTimeout, r.Retries = connect, -1 }, newScript(t, good).url)
 			if got := e.Do("POST", "/x", "body").Status; got != want {
 				t.Errorf("the timeout is noticed after %v: got %d, want %d", took, got, want)
 			}

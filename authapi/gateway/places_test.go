@@ -12,6 +12,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/edge"
+	"sluice/authapi/policy/route"
 	"sluice/raftfsm/state"
 )
 
@@ -24,7 +26,7 @@ func echoHeader(w http.ResponseWriter, r *http.Request) {
 func TestNamedCredentials(t *testing.T) {
 	t.Parallel()
 	const path, key, escaped = "/api/v1/events", "an+old/key0123456789==", "an%2Bold%2Fkey0123456789%3D%3D"
-	e := apitest.StartGateway(t, echoHeader, func(c *authapi.Config, r *authapi.Route) {
+	e := apitest.StartGateway(t, echoHeader, func(c *authapi.Config, r *route.Route) {
 		apitest.TrustLoopback(c)
 		r.Credentials = []string{"authorization", "header:X-Goog-Api-Key", "query:apikey"}
 		r.Rules[0].Anonymous = false
@@ -58,7 +60,7 @@ func TestNamedCredentials(t *testing.T) {
 		}
 	}
 	e.Want(e.Do("GET", "/api/v1/auth/me?apikey="+escaped, "", "x-goog-api-key", key), 401, "")
-	a := e.Server.CheckDescribed(&authapi.Description{Method: "GET", Host: "a.example", Path: path + "?apikey=" + key})
+	a := e.Server.CheckDescribed(&edge.Description{Method: "GET", Host: "a.example", Path: path + "?apikey=" + key})
 	if !e.Server.Withheld(&a, "x-goog-api-key") || e.Server.Withheld(&a, "x-api-key") || a.WithheldParameters("/x?z=1&flag") != nil ||
 		!slices.Equal(a.WithheldParameters("/x?z=1&api%6Bey=k"), []string{"api%6Bey"}) {
 		t.Errorf("Envoy would not remove exactly the route's places: %+v", a)
@@ -67,7 +69,7 @@ func TestNamedCredentials(t *testing.T) {
 
 func TestUpstreamHeaders(t *testing.T) {
 	t.Parallel()
-	e := apitest.StartGateway(t, echoHeader, func(_ *authapi.Config, r *authapi.Route) {
+	e := apitest.StartGateway(t, echoHeader, func(_ *authapi.Config, r *route.Route) {
 		r.Rules, r.Credentials = nil, []string{"header:authorization"}
 		r.UpstreamHeaders = map[string]string{"authorization": "Bearer ours", "x-api-key": "ours", "anthropic-beta": ""}
 	})
@@ -86,9 +88,9 @@ func TestUpstreamHeaders(t *testing.T) {
 func TestOpenAIErrors(t *testing.T) {
 	t.Parallel()
 	const path = "/api/v1/events"
-	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, func(_ *authapi.Config, r *authapi.Route) {
+	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, func(_ *authapi.Config, r *route.Route) {
 		r.Errors, r.MaxBodyBytes = "openai", 4
-		r.Rules = append(r.Rules, authapi.RouteRule{Methods: []string{"PATCH"}, Cost: 1000})
+		r.Rules = append(r.Rules, route.RouteRule{Methods: []string{"PATCH"}, Cost: 1000})
 	})
 	key := e.PutKey(nil, "events:write")
 	for status, a := range map[int]apitest.Answer{
@@ -116,10 +118,10 @@ func TestOpenAIErrors(t *testing.T) {
 func TestNoCredentials(t *testing.T) {
 	t.Parallel()
 	const path = "/api/v1/events"
-	e := apitest.StartGateway(t, echoHeader, func(c *authapi.Config, r *authapi.Route) {
+	e := apitest.StartGateway(t, echoHeader, func(c *authapi.Config, r *route.Route) {
 		apitest.TrustLoopback(c)
 		c.Limit.Anonymous = apitest.Rule(1000)
-		r.NoCredentials, r.Rules = true, []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}}
+		r.NoCredentials, r.Rules = true, []route.RouteRule{{Methods: []string{"*"}, Anonymous: true}}
 	})
 	for _, sent := range [][]string{
 		{"Authorization", "Bearer the-sites-own"}, {"Authorization", "Basic YWRhOnNlY3JldA=="}, {"Authorization", "Digest username=ada"},
@@ -131,7 +133,7 @@ func TestNoCredentials(t *testing.T) {
 		if !strings.Contains(got, sent[0]+": "+sent[1]+"\r") || !strings.Contains(got, "X-Auth-Method: anonymous\r") {
 			t.Errorf("the upstream got %s, want %q from an anonymous caller", got, sent)
 		}
-		a := e.Server.CheckDescribed(&authapi.Description{Method: "GET", Host: "a.example", Path: path})
+		a := e.Server.CheckDescribed(&edge.Description{Method: "GET", Host: "a.example", Path: path})
 		if e.Server.Withheld(&a, sent[0]) {
 			t.Errorf("Envoy would remove %s", sent[0])
 		}
@@ -142,13 +144,13 @@ func TestNoCredentials(t *testing.T) {
 // The shipped proxy files replace Authorization with the check's.
 func TestNoCredentials_CheckReturnsTheSitesAuthorization(t *testing.T) {
 	t.Parallel()
-	e := apitest.StartGateway(t, echoHeader, func(c *authapi.Config, r *authapi.Route) {
+	e := apitest.StartGateway(t, echoHeader, func(c *authapi.Config, r *route.Route) {
 		apitest.TrustLoopback(c)
 		c.Limit.Anonymous = apitest.Rule(1000)
-		open := []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}}
+		open := []route.RouteRule{{Methods: []string{"*"}, Anonymous: true}}
 		r.NoCredentials, r.Rules = true, open
-		c.Routes = append(c.Routes, authapi.Route{Name: "keys", PathPrefix: "/keys", Credentials: []string{"x-api-key"}, Rules: open},
-			authapi.Route{Name: "tokens", PathPrefix: "/tokens", NoCredentials: true, ForwardToken: true, Rules: open})
+		c.Routes = append(c.Routes, route.Route{Name: "keys", PathPrefix: "/keys", Credentials: []string{"x-api-key"}, Rules: open},
+			route.Route{Name: "tokens", PathPrefix: "/tokens", NoCredentials: true, ForwardToken: true, Rules: open})
 	})
 	key := e.PutKey(nil, "*")
 	basic := func(text string) string { return "Basic " + base64.StdEncoding.EncodeToString([]byte(text)) }
@@ -180,7 +182,7 @@ func TestKeyHeaderAlone_CheckReturnsTheSitesAuthorization(t *testing.T) {
 		places []string
 		want   string
 	}{{[]string{"x-api-key"}, "Bearer own"}, {[]string{"x-api-key", "basic"}, ""}, {[]string{"x-api-key", "scheme:Bearer"}, ""}} {
-		e := apitest.StartGateway(t, echoHeader, func(c *authapi.Config, r *authapi.Route) {
+		e := apitest.StartGateway(t, echoHeader, func(c *authapi.Config, r *route.Route) {
 			apitest.TrustLoopback(c)
 			r.Credentials = tt.places
 		})

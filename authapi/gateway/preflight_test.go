@@ -12,6 +12,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/route"
 )
 
 var preflightHeaders = []string{"Origin", "https://page.example", "Access-Control-Request-Method", "GET"}
@@ -41,12 +42,12 @@ func ignoreMethod(w http.ResponseWriter, r *http.Request) {
 
 func TestPreflight_YieldsOnlyAPreflightsResponse(t *testing.T) {
 	t.Parallel()
-	e := apitest.StartGateway(t, ignoreMethod, func(c *authapi.Config, r *authapi.Route) {
+	e := apitest.StartGateway(t, ignoreMethod, func(c *authapi.Config, r *route.Route) {
 		r.MaxRequests = 4 // a response that is dropped must give its place back
 		bounded, tagged, open := *r, *r, *r
 		bounded.Name, bounded.PathPrefix, bounded.MaxAnswerBytes = "bounded", "/bounded", 100
 		tagged.Name, tagged.PathPrefix, tagged.TagField = "tagged", "/tagged", "model"
-		open.Name, open.PathPrefix, open.Rules = "open", "/", []authapi.RouteRule{{Methods: []string{"OPTIONS"}, Anonymous: true}}
+		open.Name, open.PathPrefix, open.Rules = "open", "/", []route.RouteRule{{Methods: []string{"OPTIONS"}, Anonymous: true}}
 		c.Routes = append(c.Routes, bounded, tagged, open)
 	})
 	key, random := e.PutKey(nil), rand.New(rand.NewPCG(1, 2))
@@ -97,9 +98,9 @@ func TestPreflight_PassesOnlyIfAsked(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			e := apitest.StartGateway(t, ignoreMethod, func(c *authapi.Config, r *authapi.Route) {
+			e := apitest.StartGateway(t, ignoreMethod, func(c *authapi.Config, r *route.Route) {
 				apitest.TrustLoopback(c)
-				c.NoPreflights, r.ForwardPreflights, r.Rules = tt.noPreflights, tt.route, []authapi.RouteRule{{Methods: []string{tt.method}}}
+				c.NoPreflights, r.ForwardPreflights, r.Rules = tt.noPreflights, tt.route, []route.RouteRule{{Methods: []string{tt.method}}}
 			})
 			e.EveryWay("OPTIONS", path)
 			e.EveryWay("OPTIONS", path+"?sluice-probe=1", preflightHeaders...)

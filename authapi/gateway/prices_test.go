@@ -9,7 +9,9 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
 	"sluice/authapi/policy/price"
+	"sluice/authapi/policy/route"
 )
 
 const fixedPrice = 77
@@ -196,14 +198,14 @@ func TestPrices_AHoldKeepsAPriceFromLevel6(t *testing.T) {
 
 func TestPrices_ASpellingCannotChooseThePrice(t *testing.T) {
 	t.Parallel()
-	e := apitest.StartGateway(t, status(200), func(c *authapi.Config, r *authapi.Route) {
+	e := apitest.StartGateway(t, status(200), func(c *authapi.Config, r *route.Route) {
 		apitest.TrustLoopback(c)
 		apitest.UseLog(t, c)
 		free := *r
 		free.Name, free.PathPrefix = "free", r.PathPrefix+"/free"
-		p := apitest.Balance("credits", authapi.ByOrganization)
+		p := apitest.Balance("credits", policy.ByOrganization)
 		p.Prices = []price.Row{{Routes: []string{"free"}, Cost: new(int64(0))}}
-		c.Routes, c.Limit.Policies = append(c.Routes, free), []authapi.Policy{p}
+		c.Routes, c.Limit.Policies = append(c.Routes, free), []policy.Policy{p}
 	})
 	key := e.PutKey(nil, "*")
 	for path, code := range map[string]string{"/free": "", "/a": "insufficient_balance", "/FREE": "invalid_path", "/free/../a": "invalid_path"} {

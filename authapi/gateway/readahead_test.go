@@ -14,6 +14,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/raftfsm/state"
 )
 
@@ -52,13 +54,13 @@ func TestIncludeUsage_BoundsUnfinishedBodies(t *testing.T) {
 	for name, owner := range map[string]string{"an owner": "acme", "an organization": ""} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			e := apitest.StartGateway(t, chatModel, func(c *authapi.Config, r *authapi.Route) {
+			e := apitest.StartGateway(t, chatModel, func(c *authapi.Config, r *route.Route) {
 				apitest.UseLog(t, c)
 				r.IncludeUsage = true
-				tokens := apitest.PolicyBy("tokens", quota, authapi.ByOrganization)
+				tokens := apitest.PolicyBy("tokens", quota, policy.ByOrganization)
 				tokens.Routes = []string{r.Name}
 				tokens.Cost = authapi.CostSource{Fields: []string{"usage.total_tokens"}, Default: defaultCost}
-				c.Limit.Policies = []authapi.Policy{tokens}
+				c.Limit.Policies = []policy.Policy{tokens}
 			})
 			keyOf := func(owner string) string { return e.PutKey(func(k *state.APIKey) { k.Owner = owner }, "events:write") }
 			served := int64(0)

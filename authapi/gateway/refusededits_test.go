@@ -9,6 +9,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/warning"
 )
 
@@ -22,13 +24,13 @@ func TestRefusedEdits_OneSuccessClearsAnUpstreamForGood(t *testing.T) {
 		chatModel(w, r)
 	}
 	var skipped atomic.Int64
-	e := apitest.StartGateway(t, upstream, func(c *authapi.Config, r *authapi.Route) {
+	e := apitest.StartGateway(t, upstream, func(c *authapi.Config, r *route.Route) {
 		c.Clock = func() time.Time { return time.Now().Add(time.Duration(skipped.Load())) }
 		r.IncludeUsage = true
-		tokens := apitest.PolicyBy("tokens", apitest.Window(1e6, 3600), authapi.ByOrganization)
+		tokens := apitest.PolicyBy("tokens", apitest.Window(1e6, 3600), policy.ByOrganization)
 		tokens.Routes = []string{r.Name}
 		tokens.Cost = authapi.CostSource{Fields: []string{"usage.total_tokens"}, Default: defaultCost}
-		c.Limit.Policies = []authapi.Policy{tokens}
+		c.Limit.Policies = []policy.Policy{tokens}
 	})
 	key := e.PutKey(nil, "events:write")
 	send := func(streams int, query string, wantStatus int, wantWarning bool) {

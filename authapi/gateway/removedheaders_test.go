@@ -9,6 +9,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/edge"
+	"sluice/authapi/policy/route"
 )
 
 func TestRemovedHeaders_AreLoggedOnce(t *testing.T) {
@@ -19,7 +21,7 @@ func TestRemovedHeaders_AreLoggedOnce(t *testing.T) {
 		w.Header().Set("X-Auth-Session", secret)
 		w.Header().Set("X-Auth-User", secret)
 		echoHeader(w, r)
-	}, func(c *authapi.Config, r *authapi.Route) {
+	}, func(c *authapi.Config, r *route.Route) {
 		apitest.TrustLoopback(c)
 		c.Logger, c.Limit.Anonymous = slog.New(slog.NewTextHandler(&log, nil)), apitest.Rule(1000)
 		r.Credentials = []string{"x-api-key", "header:X-Key"}
@@ -30,7 +32,7 @@ func TestRemovedHeaders_AreLoggedOnce(t *testing.T) {
 		if got.Status != 200 || strings.Contains(fmt.Sprint(got), secret) {
 			t.Fatalf("got %v, want a 200 without the reserved headers", got)
 		}
-		a := e.Server.CheckDescribed(&authapi.Description{Method: "GET", Host: "a.example", Path: path})
+		a := e.Server.CheckDescribed(&edge.Description{Method: "GET", Host: "a.example", Path: path})
 		if !e.Server.Withheld(&a, "x-auth-envoy") || e.Server.Withheld(&a, "x-forwarded-proto") {
 			t.Fatal("Envoy would remove other headers than the reserved one")
 		}

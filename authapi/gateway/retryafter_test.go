@@ -12,6 +12,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/limiter"
 )
 
@@ -29,13 +31,13 @@ func startRefusing(t *testing.T, limits ...limiter.Rule) (e *apitest.API, key st
 		apitest.UseLog(t, c)
 		c.Limit.APIKey = apitest.Rule(1e6)
 		for i, rule := range limits {
-			c.Limit.Policies = append(c.Limit.Policies, apitest.PolicyBy(fmt.Sprint("p", i), rule, authapi.ByKey))
+			c.Limit.Policies = append(c.Limit.Policies, apitest.PolicyBy(fmt.Sprint("p", i), rule, policy.ByKey))
 		}
-		app := authapi.Route{Name: "app", PathPrefix: "/app", Upstream: up.URL, Timeout: apitest.ServerTimeout, MaxBodyBytes: 100}
-		app.Rules = []authapi.RouteRule{{Methods: []string{"GET", "PUT"}, Cost: 2}}
+		app := route.Route{Name: "app", PathPrefix: "/app", Upstream: up.URL, Timeout: apitest.ServerTimeout, MaxBodyBytes: 100}
+		app.Rules = []route.RouteRule{{Methods: []string{"GET", "PUT"}, Cost: 2}}
 		provider := app
 		provider.Name, provider.PathPrefix, provider.UpstreamHeaders = "provider", "/provider", map[string]string{"X-Account": "secret"}
-		c.Routes = []authapi.Route{app, provider}
+		c.Routes = []route.Route{app, provider}
 	})
 	return e, e.PutKey(nil)
 }
@@ -109,7 +111,7 @@ func TestReset_WaitsForAnEmptyLimit(t *testing.T) {
 func TestReset_DoesNotWaitForTheOwnAdvance(t *testing.T) {
 	t.Parallel()
 	s := newBillingFixture(t)
-	s.changePolicies(func(p *authapi.Policy) {
+	s.changePolicies(func(p *policy.Policy) {
 		if p.Name == "priced_rate" {
 			p.Hold = billingRate.Limit * 2 / 3
 		}

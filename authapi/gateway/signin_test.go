@@ -14,6 +14,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/route"
 )
 
 // signInUpstream starts an application that signs in the connection of a request for /x/signin. It responds to that request with the
@@ -65,7 +66,7 @@ func signInLines(random *rand.Rand, name string) string {
 func TestSignIn_ItsConnectionIsNeverShared(t *testing.T) {
 	t.Parallel()
 	responses := make(chan string, 2)
-	e := newRoute(t, func(c *authapi.Config, r *authapi.Route) {
+	e := newRoute(t, func(c *authapi.Config, r *route.Route) {
 		c.Limit.APIKey, r.WebSocket, r.Credentials = apitest.Rule(1e9), true, []string{"x-api-key"}
 	}, signInUpstream(t, responses).url)
 	header := " HTTP/1.1\r\nHost: a\r\nX-API-Key: " + e.PutKey(nil) + "\r\n"
@@ -112,7 +113,7 @@ func TestSignIn_ItsConnectionIsNeverShared(t *testing.T) {
 func TestSignIn_ByUpstreamHeaders(t *testing.T) {
 	t.Parallel()
 	s := newScript(t, good)
-	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) {
+	e := newRoute(t, func(_ *authapi.Config, r *route.Route) {
 		r.UpstreamHeaders = map[string]string{"authorization": "Negotiate YIIC"}
 	}, s.url)
 	for range 2 {
@@ -133,7 +134,7 @@ func TestSignIn_OtherHeadersKeepTheConnection(t *testing.T) {
 		io.WriteString(conn, "HTTP/1.1 200 OK\r\nWWW-Authenticate: Basic realm=\"NTLM\"\r\nVary: negotiate\r\n"+withBody)
 		return true
 	})
-	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.Credentials = []string{"x-api-key"} }, s.url)
+	e := newRoute(t, func(_ *authapi.Config, r *route.Route) { r.Credentials = []string{"x-api-key"} }, s.url)
 	random := rand.New(rand.NewPCG(1, 0))
 	for range 20 {
 		request := "GET /x HTTP/1.1\r\nHost: a\r\nAuthorization: Token ntlm\r\n" + signInLines(random, "Proxy-Authorization") + "\r\n"

@@ -17,6 +17,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest"
+	"sluice/authapi/policy/route"
 	"sluice/limiter/longtest"
 )
 
@@ -105,7 +106,7 @@ func TestSmuggling_ThroughTheGateway(t *testing.T) {
 				seen[ids[0]] = req.Method + " " + req.RequestURI
 				return good(n, conn, r, req)
 			})
-			e := newRoute(t, func(c *authapi.Config, r *authapi.Route) {
+			e := newRoute(t, func(c *authapi.Config, r *route.Route) {
 				c.ReadTimeout, c.IdleTimeout = 500*time.Millisecond, 500*time.Millisecond
 				r.PathPrefix = "/gateway"
 			}, s.url)
@@ -146,9 +147,9 @@ func TestSmuggling_RulesCannotBeDodged(t *testing.T) {
 	routes := func(c *authapi.Config) {
 		apitest.TrustLoopback(c)
 		c.Limit.Anonymous = apitest.Rule(1e9)
-		c.Routes = []authapi.Route{
-			{Name: "open", PathPrefix: "/open", Upstream: upstream.URL, Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}}},
-			{Name: "shut", PathPrefix: "/shut", Upstream: upstream.URL, Rules: []authapi.RouteRule{{Methods: []string{"*"}, Scopes: []string{"triggers:write"}}}},
+		c.Routes = []route.Route{
+			{Name: "open", PathPrefix: "/open", Upstream: upstream.URL, Rules: []route.RouteRule{{Methods: []string{"*"}, Anonymous: true}}},
+			{Name: "shut", PathPrefix: "/shut", Upstream: upstream.URL, Rules: []route.RouteRule{{Methods: []string{"*"}, Scopes: []string{"triggers:write"}}}},
 		}
 	}
 	e := apitest.StartRealTime(t, routes)

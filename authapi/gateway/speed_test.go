@@ -13,6 +13,8 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/explain"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/requestlog"
 	"sluice/limiter/longtest"
 )
@@ -47,12 +49,12 @@ func beginLargeDownload(t *testing.T, paid bool, upstreamTimeout time.Duration) 
 		}
 		return ok && write(last)
 	})
-	e := newRoute(t, func(c *authapi.Config, r *authapi.Route) {
+	e := newRoute(t, func(c *authapi.Config, r *route.Route) {
 		c.WriteTimeout, r.IdleTimeout = slowTimeout, time.Hour
 		if paid {
-			tokens := apitest.PolicyBy("tokens", apitest.Window(1e6, 3600), authapi.ByOrganization)
+			tokens := apitest.PolicyBy("tokens", apitest.Window(1e6, 3600), policy.ByOrganization)
 			tokens.Routes, tokens.Cost = []string{r.Name}, authapi.CostSource{Fields: []string{"n"}, Default: largeDefault}
-			c.Limit.Policies = []authapi.Policy{tokens}
+			c.Limit.Policies = []policy.Policy{tokens}
 		}
 	}, s.url)
 	request := "GET /x/large HTTP/1.1\r\nHost: a\r\n"

@@ -11,6 +11,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 )
 
 // TestSpending checks what a request spends from a quota of requests and from a quota of tokens, and that usage reports the same.
@@ -51,8 +53,8 @@ func TestSpending(t *testing.T) {
 	} {
 		t.Run(name, apitest.BubbledIf(tt.status == 504, func(t *testing.T) {
 			up := apitest.StartUpstream(t, tt.upstream)
-			r := authapi.Route{Name: "llm", PathPrefix: "/llm", Upstream: up, TagField: "model", IdleTimeout: apitest.Timeout}
-			r.Rules = []authapi.RouteRule{{Methods: []string{"*"}, Cost: 5}}
+			r := route.Route{Name: "llm", PathPrefix: "/llm", Upstream: up, TagField: "model", IdleTimeout: apitest.Timeout}
+			r.Rules = []route.RouteRule{{Methods: []string{"*"}, Cost: 5}}
 			if tt.upstream == nil {
 				r.Upstream = strings.Replace(up, "http:", "https:", 1) // the handshake fails
 			} else if tt.status == 504 {
@@ -60,12 +62,12 @@ func TestSpending(t *testing.T) {
 			}
 			day := apitest.Window(1000, 86400)
 			e := apitest.StartMetered(t, func(c *authapi.Config) {
-				requests := apitest.PolicyBy("requests", day, authapi.ByOrganization)
+				requests := apitest.PolicyBy("requests", day, policy.ByOrganization)
 				requests.Routes, requests.Refund = []string{"llm"}, []string{"500"}
 				tokens := requests
 				tokens.Name, tokens.Hold = "tokens", 200
 				tokens.Cost = authapi.CostSource{Header: "X-Cost", Fields: []string{"n"}, PerMillion: []int64{3e6}, Default: 400}
-				c.Routes, c.Limit.Policies = []authapi.Route{r}, []authapi.Policy{requests, tokens}
+				c.Routes, c.Limit.Policies = []route.Route{r}, []policy.Policy{requests, tokens}
 			})
 			key := apitest.SecretOf(e.CreateKey(e.Ada.Token, e.Ada.Org, "events:read"))
 			if a := e.Do(tt.method, "/llm", strings.Repeat(" ", tt.bytes), "X-API-Key", key); a.Status != tt.status {
@@ -110,11 +112,11 @@ func TestSpending_RefundsABufferedResponse(t *testing.T) {
 	defer up.Close()
 	day := apitest.Window(1000, 86400)
 	e := apitest.StartMetered(t, func(c *authapi.Config) {
-		r := authapi.Route{Name: "small", PathPrefix: "/small", Upstream: up.URL, MaxAnswerBytes: 1024}
-		r.Rules = []authapi.RouteRule{{Methods: []string{"GET"}}}
-		requests := apitest.PolicyBy("requests", day, authapi.ByOrganization)
+		r := route.Route{Name: "small", PathPrefix: "/small", Upstream: up.URL, MaxAnswerBytes: 1024}
+		r.Rules = []route.RouteRule{{Methods: []string{"GET"}}}
+		requests := apitest.PolicyBy("requests", day, policy.ByOrganization)
 		requests.Routes, requests.Refund = []string{"small"}, []string{"5xx"}
-		c.Routes, c.Limit.Policies = []authapi.Route{r}, []authapi.Policy{requests}
+		c.Routes, c.Limit.Policies = []route.Route{r}, []policy.Policy{requests}
 	})
 	key := apitest.SecretOf(e.CreateKey(e.Ada.Token, e.Ada.Org, "events:read"))
 	a := e.Do("GET", "/small", "", "X-API-Key", key)

@@ -12,6 +12,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/route"
 	"sluice/raftfsm/state"
 )
 
@@ -39,7 +40,7 @@ func TestSticky(t *testing.T) {
 		secrets, records = append(secrets, secret), append(records, record)
 	}
 	node := func(upstreams ...string) *apitest.API {
-		e := newRoute(t, func(c *authapi.Config, r *authapi.Route) {
+		e := newRoute(t, func(c *authapi.Config, r *route.Route) {
 			apitest.TrustLoopback(c)
 			r.Sticky = true
 		}, upstreams...)
@@ -106,7 +107,7 @@ func TestSticky_SlowRequestsMoveOnlyTheirCaller(t *testing.T) {
 				return true
 			}).url
 		}
-		e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.Sticky, r.Timeout = true, 2*time.Second }, serve("a"), serve("b"))
+		e := newRoute(t, func(_ *authapi.Config, r *route.Route) { r.Sticky, r.Timeout = true, 2*time.Second }, serve("a"), serve("b"))
 		var keys []string // whose upstream is a
 		for len(keys) < 3 {
 			if key := e.PutKey(nil); e.Send("GET", "/x", key, nil).Body == "a" {
@@ -154,7 +155,7 @@ func TestSticky_SlowRequestsMoveOnlyTheirCaller(t *testing.T) {
 // Another upstream does not know the caller's session, so a full one refuses.
 func TestSticky_FullUpstream(t *testing.T) {
 	t.Parallel()
-	f := newFeed(t, func(_ *authapi.Config, r *authapi.Route) {
+	f := newFeed(t, func(_ *authapi.Config, r *route.Route) {
 		r.Sticky, r.MaxRequests, r.Upstreams = true, 1, append(r.Upstreams, r.Upstreams[0]+"/second")
 	})
 	key := f.PutKey(nil)

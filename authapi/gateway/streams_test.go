@@ -21,6 +21,9 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/authapi/explain"
+	"sluice/authapi/operator"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/raftfsm/state"
 )
 
@@ -50,7 +53,7 @@ func (l *logText) count(part string) int {
 	return strings.Count(l.text.String(), part)
 }
 
-func newFeed(t *testing.T, change func(*authapi.Config, *authapi.Route)) *feed {
+func newFeed(t *testing.T, change func(*authapi.Config, *route.Route)) *feed {
 	f := &feed{opened: make(chan chan string, 1)}
 	up := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
@@ -75,10 +78,10 @@ func newFeed(t *testing.T, change func(*authapi.Config, *authapi.Route)) *feed {
 		}
 	}))
 	t.Cleanup(up.Close)
-	f.API = newRoute(t, func(c *authapi.Config, r *authapi.Route) {
+	f.API = newRoute(t, func(c *authapi.Config, r *route.Route) {
 		c.Logger = slog.New(slog.NewTextHandler(&f.log, nil))
-		c.Limit.Policies = []authapi.Policy{{
-			Name: "tokens", By: []authapi.Dimension{authapi.ByRoute}, Routes: []string{"paid"}, Rule: apitest.Window(1000, 86400),
+		c.Limit.Policies = []policy.Policy{{
+			Name: "tokens", By: []policy.Dimension{policy.ByRoute}, Routes: []string{"paid"}, Rule: apitest.Window(1000, 86400),
 			Cost: authapi.CostSource{Fields: []string{"n"}, Default: 77},
 		}}
 		if change != nil {
@@ -88,7 +91,7 @@ func newFeed(t *testing.T, change func(*authapi.Config, *authapi.Route)) *feed {
 		paid.Name, paid.PathPrefix = "paid", "/paid"
 		c.Routes = append(c.Routes, paid)
 		f.live = c.Live()
-		f.live.Routes = []authapi.Route{*r, paid}
+		f.live.Routes = []route.Route{*r, paid}
 	}, up.URL)
 	f.PutOrganization("org_1", "")
 	return f
@@ -184,7 +187,7 @@ func TestEvents_EndWithAccess(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f := newFeed(t, func(_ *authapi.Config, r *authapi.Route) { r.Rules[0].Scopes = []string{"events:read"} })
+			f := newFeed(t, func(_ *authapi.Config, r *route.Route) { r.Rules[0].Scopes = []string{"events:read"} })
 			key, change := f.newKey()
 			get, post, paid := f.open("GET", "/x", key), f.open("POST", "/x", key), f.open("GET", "/paid", key)
 			upload := f.ask("POST /x HTTP/1.1", key, strings.Repeat("x", 100_000))
@@ -209,7 +212,7 @@ func TestEvents_EndWithAccess(t *testing.T) {
 // A policy that is only tried out must not keep a revoked key's stream open.
 func TestEvents_ShadowPolicyReadsTheCost(t *testing.T) {
 	t.Parallel()
-	f := newFeed(t, func(c *authapi.Config, _ *authapi.Route) { c.Limit.Policies[0].Shadow = true })
+	f := newFeed(t, func(c *authapi.Config, _ *route.Route) { c.Limit.Policies[0].Shadow = true })
 	key, change := f.newKey()
 	stream := f.open("GET", "/paid", key)
 	change(revoke)
@@ -219,7 +222,7 @@ func TestEvents_ShadowPolicyReadsTheCost(t *testing.T) {
 func TestEvents_OutlastTheirToken(t *testing.T) {
 	t.Parallel()
 	issuer := issuertest.Start(t, issuertest.Okta)
-	f := newFeed(t, func(c *authapi.Config, _ *authapi.Route) { apitest.TrustIssuer(c, issuer) })
+	f := newFeed(t, func(c *authapi.Config, _ *route.Route) { apitest.TrustIssuer(c, issuer) })
 	ofSession := f.open("GET", "/x", apitest.SignedIn(t, f.Server, f.Cluster))
 	secret, record := apitest.NewKey("events:read")
 	f.Cluster.PutKey(record)
@@ -241,7 +244,7 @@ func TestEvents_OutlastTheirToken(t *testing.T) {
 	revoke(&record)
 	f.Cluster.PutKey(record)
 	ofKey.wantEnd("after the token's key was revoked", nil)
-	if _, err := f.Server.RevokeToken(t.Context(), authapi.Operator{}, authapi.TokenRevocation{Issuer: issuer.Name, Subject: "alice"}); err != nil {
+	if _, err := f.Server.RevokeToken(t.Context(), operator.Operator{}, operator.TokenRevocation{Issuer: issuer.Name, Subject: "alice"}); err != nil {
 		t.Fatal(err)
 	}
 	ofIssuer.wantEnd("after its subject was revoked", nil)
@@ -273,7 +276,7 @@ func TestEvents_RoutesChange(t *testing.T) {
 func TestEvents_EndUnderOutdatedSettings(t *testing.T) {
 	t.Parallel()
 	var outdated atomic.Bool
-	f := newFeed(t, func(c *authapi.Config, _ *authapi.Route) { c.SettingsOutdated = outdated.Load })
+	f := newFeed(t, func(c *authapi.Config, _ *route.Route) { c.SettingsOutdated = outdated.Load })
 	key, _ := f.newKey()
 	get, post := f.open("GET", "/x", key), f.open("POST", "/x", key)
 	f.awaitChecks()
@@ -351,7 +354,7 @@ func (f *feed) wantFull(path, key string) {
 func TestEvents_MakeRoom(t *testing.T) {
 	t.Parallel()
 	const bound = 20
-	f := newFeed(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxRequests = bound })
+	f := newFeed(t, func(_ *authapi.Config, r *route.Route) { r.MaxRequests = bound })
 	greedy, second := f.PutKey(nil), f.PutKey(nil)
 	var streams []*listener
 	for range bound - 3 {
@@ -401,7 +404,7 @@ func TestDownloads_MakeRoom(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			random, bound := rand.New(rand.NewPCG(seed, 0)), []int{9, 14, 21, 120}[seed%4]
-			f := newFeed(t, func(c *authapi.Config, r *authapi.Route) { r.MaxRequests, c.Limit.APIKey = bound, apitest.Rule(1e6) })
+			f := newFeed(t, func(c *authapi.Config, r *route.Route) { r.MaxRequests, c.Limit.APIKey = bound, apitest.Rule(1e6) })
 			var keys [12]string
 			for i := range keys {
 				keys[i] = f.PutKey(nil)
@@ -494,7 +497,7 @@ func TestFullRoute_NamesTheCaller(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f := newFeed(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxRequests = bound })
+			f := newFeed(t, func(_ *authapi.Config, r *route.Route) { r.MaxRequests = bound })
 			key, record := apitest.NewKey()
 			record.Owner = tt.owner
 			f.Cluster.PutKey(record)
@@ -543,7 +546,7 @@ func TestFullRoute_NamesTheCaller(t *testing.T) {
 
 func TestEvents_MakeRoom_OneCustomersKeys(t *testing.T) {
 	t.Parallel()
-	f := newFeed(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxRequests = 10 })
+	f := newFeed(t, func(_ *authapi.Config, r *route.Route) { r.MaxRequests = 10 })
 	var streams []*listener
 	for range 10 {
 		streams = append(streams, f.open("GET", "/x", f.PutKey(func(k *state.APIKey) { k.Owner = "acme" })))
@@ -554,7 +557,7 @@ func TestEvents_MakeRoom_OneCustomersKeys(t *testing.T) {
 
 func TestEvents_MakeRoom_NotOfTheOwnersOtherKeys(t *testing.T) {
 	t.Parallel()
-	f := newFeed(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxRequests = 10 })
+	f := newFeed(t, func(_ *authapi.Config, r *route.Route) { r.MaxRequests = 10 })
 	acme := func(k *state.APIKey) { k.Owner = "acme" }
 	modest, greedy := f.open("GET", "/x", f.PutKey(acme)), f.PutKey(acme)
 	var streams []*listener
@@ -571,7 +574,7 @@ func TestEvents_MakeRoom_NotOfTheOwnersOtherKeys(t *testing.T) {
 
 func TestEvents_MakeRoom_NotOfPaidResponses(t *testing.T) {
 	t.Parallel()
-	f := newFeed(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxRequests = 1 })
+	f := newFeed(t, func(_ *authapi.Config, r *route.Route) { r.MaxRequests = 1 })
 	paid := f.open("GET", "/paid", f.PutKey(nil))
 	f.wantFull("/paid", f.PutKey(nil))
 	paid.wantOpen("after another caller's request")
@@ -579,13 +582,13 @@ func TestEvents_MakeRoom_NotOfPaidResponses(t *testing.T) {
 
 func TestWebSocket_MakesRoom(t *testing.T) {
 	t.Parallel()
-	for bound, limit := range map[string]func(*authapi.Route){
-		"max_websockets": func(r *authapi.Route) { r.MaxWebSockets = 2 },
-		"max_requests":   func(r *authapi.Route) { r.MaxRequests = 2 },
+	for bound, limit := range map[string]func(*route.Route){
+		"max_websockets": func(r *route.Route) { r.MaxWebSockets = 2 },
+		"max_requests":   func(r *route.Route) { r.MaxRequests = 2 },
 	} {
 		t.Run(bound, func(t *testing.T) {
 			t.Parallel()
-			e, _ := apitest.StartSocketGateway(t, func(_ *authapi.Config, r *authapi.Route) { limit(r) })
+			e, _ := apitest.StartSocketGateway(t, func(_ *authapi.Config, r *route.Route) { limit(r) })
 			greedy := e.PutKey(nil, "events:read")
 			oldest, newest := e.MustSocket(greedy), e.MustSocket(greedy)
 			_, resp, err := e.Socket(greedy)
@@ -620,7 +623,7 @@ func TestWebSocket_DroppedUpgradeIsLogged(t *testing.T) {
 		{true, strings.Replace(handshake, "websocket", "h2c", 1), "docs/protect/proxies.md"},
 	} {
 		var log logText
-		e := newRoute(t, func(c *authapi.Config, r *authapi.Route) {
+		e := newRoute(t, func(c *authapi.Config, r *route.Route) {
 			c.Logger, r.WebSocket = slog.New(slog.NewTextHandler(&log, nil)), tt.allowed
 		}, newScript(t, good).url)
 		e.Want(e.Do("GET", "/x", ""), 200, "")

@@ -13,7 +13,9 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
 	"sluice/authapi/policy/price"
+	"sluice/authapi/policy/route"
 )
 
 const (
@@ -40,7 +42,7 @@ func TestSubscriptions_EndLikeAGet(t *testing.T) {
 		"a revocation": func(_ *feed, revokeKey func()) { revokeKey() },
 		"a new rule": func(f *feed, _ func()) {
 			for i := range f.live.Routes {
-				f.live.Routes[i].Rules = []authapi.RouteRule{{Methods: []string{"*"}, Scopes: []string{"events:write"}}}
+				f.live.Routes[i].Rules = []route.RouteRule{{Methods: []string{"*"}, Scopes: []string{"events:write"}}}
 			}
 			if err := f.Server.SetLive(f.live); err != nil {
 				f.T.Fatal(err)
@@ -80,7 +82,7 @@ func TestSubscriptions_EndLikeAGet(t *testing.T) {
 
 func TestSubscriptions_MakeRoom(t *testing.T) {
 	t.Parallel()
-	f := newFeed(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxRequests = 2 })
+	f := newFeed(t, func(_ *authapi.Config, r *route.Route) { r.MaxRequests = 2 })
 	greedy := f.PutKey(nil)
 	model, subscription := f.listen("/paid", greedy, "{}"), f.listen("/paid", greedy, acknowledgement)
 	f.open("GET", "/paid", f.PutKey(nil))
@@ -124,8 +126,8 @@ func (s *billingFixture) leaveCompressedSubscription() {
 }
 
 func (s *billingFixture) leaveSubscriptionPricedByTag() {
-	s.changeRoute(func(r *authapi.Route) { r.TagField = "model" })
-	s.changePolicies(func(p *authapi.Policy) { p.Prices = []price.Row{{Tags: []string{"a"}, Cost: new(int64(1))}} })
+	s.changeRoute(func(r *route.Route) { r.TagField = "model" })
+	s.changePolicies(func(p *policy.Policy) { p.Prices = []price.Row{{Tags: []string{"a"}, Cost: new(int64(1))}} })
 	leavesSubscription(confirmation)(s)
 }
 

@@ -8,7 +8,9 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
 	"sluice/authapi/policy/price"
+	"sluice/authapi/policy/route"
 )
 
 // The quota has token prices. The balance has fields, and a row for the same model.
@@ -35,8 +37,8 @@ func TestTokenPrices_TheModelChoosesOnlyTheirRows(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newBillingFixture(t)
-			s.changeRoute(func(r *authapi.Route) { r.TagField, r.TagHeader = tt.field, tt.header })
-			s.changePolicies(func(p *authapi.Policy) {
+			s.changeRoute(func(r *route.Route) { r.TagField, r.TagHeader = tt.field, tt.header })
+			s.changePolicies(func(p *policy.Policy) {
 				p.Prices = []price.Row{{Tags: []string{"small"}, Cost: new(int64(fixedPrice))}}
 				if p.Name == "priced_quota" {
 					p.Cost = authapi.CostSource{Tokens: &price.Sheet{Input: 3e6, Output: 15e6}, Default: defaultCost}
@@ -60,8 +62,8 @@ func TestTokenPrices_TheModelChoosesOnlyTheirRows(t *testing.T) {
 
 // sellTokens gives the priced quota token prices, with lower ones for the model "small".
 func (s *billingFixture) sellTokens(tagField string) {
-	s.changeRoute(func(r *authapi.Route) { r.TagField = tagField })
-	s.changePolicies(func(p *authapi.Policy) {
+	s.changeRoute(func(r *route.Route) { r.TagField = tagField })
+	s.changePolicies(func(p *policy.Policy) {
 		if p.Name == "priced_quota" {
 			p.Cost = authapi.CostSource{Tokens: &price.Sheet{Input: 3e6, Output: 15e6}, Default: defaultCost}
 			p.Prices = []price.Row{{Tags: []string{"small"}, Tokens: &price.Sheet{Input: 1e6, Output: 5e6}}}

@@ -10,6 +10,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/route"
 )
 
 // The lines of tracestate are one list; a traceparent in two lines is none.
@@ -61,7 +62,7 @@ func TestTrace_StateInSeveralLines(t *testing.T) {
 // A request that the node does not record must not tell the application to record nothing.
 func TestTrace_UnsampledRequestPassesUnchanged(t *testing.T) {
 	t.Parallel()
-	e := apitest.StartGateway(t, echoHeader, func(c *authapi.Config, _ *authapi.Route) {
+	e := apitest.StartGateway(t, echoHeader, func(c *authapi.Config, _ *route.Route) {
 		c.Tracer = sdktrace.NewTracerProvider(sdktrace.WithSampler(sdktrace.NeverSample())).Tracer("test")
 	})
 	if a := e.Do("GET", "/api/v1/events", ""); a.Status != 200 || strings.Contains(a.Body, "Traceparent") {

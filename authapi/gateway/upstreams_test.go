@@ -18,6 +18,8 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest"
+	"sluice/authapi/gateway"
+	"sluice/authapi/policy/route"
 )
 
 // script is an upstream over raw TCP: respond has each request and the connection to do with as it likes, and says whether to
@@ -87,13 +89,13 @@ func bad(_ int64, _ net.Conn, _ *bufio.Reader, req *http.Request) bool {
 }
 
 // newRoute starts a server with one open route, /x, to these upstreams.
-func newRoute(t *testing.T, change func(*authapi.Config, *authapi.Route), upstreams ...string) *apitest.API {
+func newRoute(t *testing.T, change func(*authapi.Config, *route.Route), upstreams ...string) *apitest.API {
 	t.Helper()
 	return apitest.Start(t, func(c *authapi.Config) {
 		c.Limit.Anonymous = apitest.Rule(1e9)
-		r := authapi.Route{
+		r := route.Route{
 			Name: "x", PathPrefix: "/x", Upstreams: upstreams, Timeout: apitest.ServerTimeout, MaxBodyBytes: 64 << 20,
-			Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}},
+			Rules: []route.RouteRule{{Methods: []string{"*"}, Anonymous: true}},
 		}
 		if change != nil {
 			change(c, &r)
@@ -102,7 +104,7 @@ func newRoute(t *testing.T, change func(*authapi.Config, *authapi.Route), upstre
 	})
 }
 
-func upstream(e *apitest.API, i int) authapi.UpstreamCount { return e.Server.Upstreams()[i] }
+func upstream(e *apitest.API, i int) gateway.UpstreamCount { return e.Server.Upstreams()[i] }
 
 func TestUpstreams_InTurn(t *testing.T) {
 	t.Parallel()
@@ -129,7 +131,7 @@ func TestUpstreams_DeadOneIsLeftOut(t *testing.T) {
 	t.Parallel()
 	alive := newScript(t, good)
 	dead := deadAddress(t)
-	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxFails, r.EjectTime = 2, 10*time.Second }, "http://"+dead, alive.url)
+	e := newRoute(t, func(_ *authapi.Config, r *route.Route) { r.MaxFails, r.EjectTime = 2, 10*time.Second }, "http://"+dead, alive.url)
 	for i := range 20 {
 		method := []string{"GET", "POST"}[i%2]
 		e.Want(e.Do(method, "/x", "body"[:4*(i%2)]), 200, "")
@@ -179,7 +181,7 @@ func TestUpstreams_AllEjectedAreStillTried(t *testing.T) {
 	t.Parallel()
 	a, b := newScript(t, bad), newScript(t, bad)
 	for _, urls := range [][]string{{a.url}, {a.url, b.url}} {
-		e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxFails, r.Retries = 1, -1 }, urls...)
+		e := newRoute(t, func(_ *authapi.Config, r *route.Route) { r.MaxFails, r.Retries = 1, -1 }, urls...)
 		for range 10 {
 			e.Want(e.Do("GET", "/x", ""), 502, "bad_gateway")
 		}
@@ -204,7 +206,7 @@ func TestUpstreams_HealthyOneIsFound(t *testing.T) {
 		for i := range down {
 			urls = append(urls, named(t, "up", &down[i]))
 		}
-		e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxFails, r.Sticky = maxFails, seed/2%2 == 0 }, urls...)
+		e := newRoute(t, func(_ *authapi.Config, r *route.Route) { r.MaxFails, r.Sticky = maxFails, seed/2%2 == 0 }, urls...)
 		for step := range 12 {
 			healthy, failing := random.IntN(len(down)), 0
 			for i := range down {
@@ -235,7 +237,7 @@ func TestUpstreams_OneCallersTimeoutsLeaveTheRouteUp(t *testing.T) {
 			io.Copy(io.Discard, r) // until the gateway gives up
 			return false
 		}
-		e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxFails, r.Timeout = 1, 100*time.Millisecond }, newScript(t, hang).url)
+		e := newRoute(t, func(_ *authapi.Config, r *route.Route) { r.MaxFails, r.Timeout = 1, 100*time.Millisecond }, newScript(t, hang).url)
 		for i, up := range []bool{true, false} {
 			e.Want(e.Send("GET", "/x", e.PutKey(nil), nil), 504, "gateway_timeout")
 			if got := upstream(e, 0); got.Up != up {
@@ -259,7 +261,7 @@ func TestUpstreams_LeftOutOnesAreTheLastResort(t *testing.T) {
 		}
 		return false
 	})
-	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxFails, r.EjectTime = 1, time.Hour }, a.url, b.url)
+	e := newRoute(t, func(_ *authapi.Config, r *route.Route) { r.MaxFails, r.EjectTime = 1, time.Hour }, a.url, b.url)
 	e.Want(e.Do("GET", "/x", ""), 200, "")
 	if upstream(e, 0).Up {
 		t.Fatal("the broken one is in use")
@@ -283,7 +285,7 @@ func TestUpstreams_AFullEjectedOneHidesNoOther(t *testing.T) {
 		}
 		return recovered.Load() && good(n, conn, r, req)
 	}
-	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxFails, r.EjectTime, r.MaxRequests = 1, time.Hour, 1 },
+	e := newRoute(t, func(_ *authapi.Config, r *route.Route) { r.MaxFails, r.EjectTime, r.MaxRequests = 1, time.Hour, 1 },
 		newScript(t, firstHangs).url, newScript(t, firstHangs).url)
 	for range 2 {
 		e.Want(e.Do("POST", "/x", ""), 502, "bad_gateway")
@@ -312,7 +314,7 @@ func TestUpstreams_TooManyAtOnce(t *testing.T) {
 		return good(n, conn, r, req)
 	}
 	a, b := newScript(t, slow), newScript(t, slow)
-	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxRequests = 1 }, a.url, b.url)
+	e := newRoute(t, func(_ *authapi.Config, r *route.Route) { r.MaxRequests = 1 }, a.url, b.url)
 	done := make(chan apitest.Answer, 2)
 	for range 2 {
 		go func() { done <- e.Do("GET", "/x", "") }()
@@ -365,7 +367,7 @@ func TestUpstreams_KeptConnections(t *testing.T) {
 		_, again := perConn.LoadOrStore(conn, true)
 		return !again && good(n, conn, r, req)
 	})
-	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxFails = 1 }, s.url)
+	e := newRoute(t, func(_ *authapi.Config, r *route.Route) { r.MaxFails = 1 }, s.url)
 	for _, method := range []string{"GET", "PUT", "DELETE", "HEAD", "GET"} {
 		e.Want(e.Do(method, "/x", ""), 200, "")
 	}
@@ -402,7 +404,7 @@ func TestUpstreams_RepeatOnceAtMost(t *testing.T) {
 				all.Wait() // so that each request has a connection of its own
 				return good(n, conn, r, req)
 			})
-			e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.Retries = retries },
+			e := newRoute(t, func(_ *authapi.Config, r *route.Route) { r.Retries = retries },
 				[]string{s.url + "/a", s.url + "/b", s.url + "/c"}[:upstreams]...)
 			var clients sync.WaitGroup
 			for range idle * upstreams {
@@ -435,7 +437,7 @@ func TestUpstreams_TimeIsNotWaitedTwice(t *testing.T) {
 			return false
 		}
 		a, b := newScript(t, hang), newScript(t, hang)
-		e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.Timeout = 100 * time.Millisecond }, a.url, b.url)
+		e := newRoute(t, func(_ *authapi.Config, r *route.Route) { r.Timeout = 100 * time.Millisecond }, a.url, b.url)
 		began := time.Now()
 		e.Want(e.Do("GET", "/x", ""), 504, "gateway_timeout")
 		apitest.WantElapsed(t, began, 100*time.Millisecond)
@@ -451,7 +453,7 @@ func TestUpstreams_TimeIsNotWaitedTwice(t *testing.T) {
 func TestUpstreams_ConnectTimeout(t *testing.T) {
 	apitest.InBubble(t, func(t *testing.T) {
 		tlsOnly := "https://" + apitest.Listen(t).Addr().String() // takes connections and never says a word
-		e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.ConnectTimeout, r.Retries = 100*time.Millisecond, -1 }, tlsOnly)
+		e := newRoute(t, func(_ *authapi.Config, r *route.Route) { r.ConnectTimeout, r.Retries = 100*time.Millisecond, -1 }, tlsOnly)
 		began := time.Now()
 		e.Want(e.Do("POST", "/x", "body"), 504, "gateway_timeout")
 		apitest.WantElapsed(t, began, 100*time.Millisecond)
@@ -465,7 +467,7 @@ func TestUpstreams_BadBehaviour(t *testing.T) {
 				tt.Answer(conn)
 				return false
 			})
-			e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) {
+			e := newRoute(t, func(_ *authapi.Config, r *route.Route) {
 				r.IdleTimeout, r.MaxAnswerBytes, r.Retries = apitest.ServerTimeout, tt.MaxAnswerBytes, -1
 				if tt.Then != nil {
 					r.Timeout, r.IdleTimeout = 300*time.Millisecond, 300*time.Millisecond
@@ -523,12 +525,12 @@ func TestUpstreams_Authorities(t *testing.T) {
 	defer up.Close()
 	pool := x509.NewCertPool()
 	pool.AddCert(up.Certificate())
-	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.UpstreamCA = pool }, up.URL)
+	e := newRoute(t, func(_ *authapi.Config, r *route.Route) { r.UpstreamCA = pool }, up.URL)
 	if a := e.Do("GET", "/x", ""); a.Status != 200 || a.Body != "HTTP/1.1" {
 		t.Errorf("answer %d %q", a.Status, a.Body)
 	}
 	// The certificate is for 127.0.0.1, not for this name.
-	other := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.UpstreamCA = pool }, strings.Replace(up.URL, "127.0.0.1", "localhost", 1))
+	other := newRoute(t, func(_ *authapi.Config, r *route.Route) { r.UpstreamCA = pool }, strings.Replace(up.URL, "127.0.0.1", "localhost", 1))
 	other.Want(other.Do("GET", "/x", ""), 502, "bad_gateway")
 	if got := upstream(other, 0); got.Failed != 1 {
 		t.Errorf("counts %+v", got)
@@ -543,7 +545,7 @@ func TestUpstreams_RetriesShareTheTimeout(t *testing.T) {
 			r.ReadByte()
 			return false
 		}
-		e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.Timeout = 600 * time.Millisecond },
+		e := newRoute(t, func(_ *authapi.Config, r *route.Route) { r.Timeout = 600 * time.Millisecond },
 			newScript(t, drop).url, newScript(t, drop).url, newScript(t, drop).url)
 		began := time.Now()
 		e.Want(e.Do("GET", "/x", ""), 504, "gateway_timeout")

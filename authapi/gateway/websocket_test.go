@@ -19,6 +19,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest"
+	"sluice/authapi/policy/route"
 	"sluice/raftfsm/state"
 )
 
@@ -73,7 +74,7 @@ func TestWebSocket_BothWays(t *testing.T) {
 // TestWebSocket_Refused: the handshake is a request like any other.
 func TestWebSocket_Refused(t *testing.T) {
 	t.Parallel()
-	e, handshakes := apitest.StartSocketGateway(t, func(c *authapi.Config, r *authapi.Route) {
+	e, handshakes := apitest.StartSocketGateway(t, func(c *authapi.Config, r *route.Route) {
 		r.MaxWebSockets = 1
 		c.Limit.Anonymous = apitest.Rule(1e9)
 	})
@@ -134,7 +135,7 @@ func TestWebSocket_Ends(t *testing.T) {
 	t.Run("expired", func(t *testing.T) {
 		t.Parallel()
 		clock := authtest.NewClock(apitest.Epoch)
-		e, _ := apitest.StartSocketGateway(t, func(c *authapi.Config, _ *authapi.Route) { c.Clock = clock.Now })
+		e, _ := apitest.StartSocketGateway(t, func(c *authapi.Config, _ *route.Route) { c.Clock = clock.Now })
 		conn := e.MustSocket(e.PutKey(func(k *state.APIKey) { k.ExpiresAt = apitest.Epoch.Add(time.Minute).UnixMilli() }, "events:read"))
 		if err := apitest.Echo(t, conn, "before"); err != nil {
 			t.Fatal(err)
@@ -144,7 +145,7 @@ func TestWebSocket_Ends(t *testing.T) {
 	})
 	t.Run("session", func(t *testing.T) {
 		t.Parallel()
-		e, _ := apitest.StartSocketGateway(t, func(_ *authapi.Config, r *authapi.Route) { r.Rules[0].Scopes = nil })
+		e, _ := apitest.StartSocketGateway(t, func(_ *authapi.Config, r *route.Route) { r.Rules[0].Scopes = nil })
 		token := apitest.SignedIn(t, e.Server, e.Cluster)
 		e.Client.Timeout = 0
 		conn, _, err := websocket.Dial(t.Context(), "ws://"+e.Addr+"/api/v1/events", &websocket.DialOptions{
@@ -162,7 +163,7 @@ func TestWebSocket_Ends(t *testing.T) {
 	})
 	t.Run("silent", func(t *testing.T) {
 		t.Parallel()
-		e, _ := apitest.StartSocketGateway(t, func(_ *authapi.Config, r *authapi.Route) { r.WebSocketIdleTimeout = 200 * time.Millisecond })
+		e, _ := apitest.StartSocketGateway(t, func(_ *authapi.Config, r *route.Route) { r.WebSocketIdleTimeout = 200 * time.Millisecond })
 		apitest.WantEnd(t, e.MustSocket(e.PutKey(nil, "events:read")), "silent")
 		wantSockets(e, 0)
 	})
@@ -229,7 +230,7 @@ func TestWebSocket_OddHandshakes(t *testing.T) {
 			up.Listener = ln
 			up.Start()
 			t.Cleanup(up.Close)
-			e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.WebSocket, r.Retries = !tt.off, -1 }, up.URL)
+			e := newRoute(t, func(_ *authapi.Config, r *route.Route) { r.WebSocket, r.Retries = !tt.off, -1 }, up.URL)
 			conn, r := dial(e, tt.request)
 			resp, err := http.ReadResponse(r, nil)
 			if err != nil || resp.StatusCode != tt.status {
@@ -268,7 +269,7 @@ func TestWebSocket_OverTLS(t *testing.T) {
 	certificate := httptest.NewUnstartedServer(nil)
 	certificate.StartTLS()
 	certificate.Close()
-	e := newRoute(t, func(c *authapi.Config, r *authapi.Route) {
+	e := newRoute(t, func(c *authapi.Config, r *route.Route) {
 		c.TLS = &tls.Config{Certificates: certificate.TLS.Certificates}
 		r.WebSocket = true
 	}, s.url)
@@ -320,7 +321,7 @@ func TestWebSocket_EarlyBytes(t *testing.T) {
 		heard <- string(b[:])
 	}))
 	t.Cleanup(up.Close)
-	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.WebSocket = true }, up.URL)
+	e := newRoute(t, func(_ *authapi.Config, r *route.Route) { r.WebSocket = true }, up.URL)
 	_, r := dial(e, handshake+"\r\nearly")
 	resp, err := http.ReadResponse(r, nil)
 	if err != nil || resp.StatusCode != 101 {
@@ -338,7 +339,7 @@ func TestWebSocket_EarlyBytes(t *testing.T) {
 // On other hosts than the API's, the path of a check belongs to the gateway, also on a connection that was used before.
 func TestWebSocket_AtThePathOfACheck(t *testing.T) {
 	t.Parallel()
-	e, _ := apitest.StartSocketGateway(t, func(c *authapi.Config, r *authapi.Route) { c.APIHosts, r.PathPrefix = []string{"auth.example"}, "/" })
+	e, _ := apitest.StartSocketGateway(t, func(c *authapi.Config, r *route.Route) { c.APIHosts, r.PathPrefix = []string{"auth.example"}, "/" })
 	e.Client.Timeout = 0
 	// net/http keeps the connections of handshakes apart from all others.
 	e.Want(e.Do("GET", "/livez", "", "Connection", "Upgrade", "Upgrade", "websocket"), 200, "")
@@ -361,38 +362,38 @@ func TestWebSocket_AtThePathOfACheck(t *testing.T) {
 func TestWebSocket_RoutesChange(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
-		change    func(l *authapi.LiveConfig, r *authapi.Route)
+		change    func(l *authapi.LiveConfig, r *route.Route)
 		key, none bool // whether the sockets with a key and without one end
 	}{
-		"another scope":         {func(_ *authapi.LiveConfig, r *authapi.Route) { r.Rules[0].Scopes = []string{"events:write"} }, true, false},
-		"no anonymous":          {func(_ *authapi.LiveConfig, r *authapi.Route) { r.Rules[0].Anonymous = false }, false, true},
-		"no rule for GET":       {func(_ *authapi.LiveConfig, r *authapi.Route) { r.Rules[0].Methods = []string{"POST"} }, true, true},
-		"no WebSockets":         {func(_ *authapi.LiveConfig, r *authapi.Route) { r.WebSocket = false }, true, true},
-		"another upstream":      {func(_ *authapi.LiveConfig, r *authapi.Route) { r.Upstream = "http://127.0.0.1:1" }, true, true},
-		"no upstream":           {func(_ *authapi.LiveConfig, r *authapi.Route) { r.Upstream = "" }, true, true},
-		"another path there":    {func(_ *authapi.LiveConfig, r *authapi.Route) { r.StripPrefix = true }, true, true},
-		"another host there":    {func(_ *authapi.LiveConfig, r *authapi.Route) { r.PreserveHost = true }, true, true},
-		"removed":               {func(l *authapi.LiveConfig, _ *authapi.Route) { l.Routes = nil }, true, true},
-		"only for another host": {func(_ *authapi.LiveConfig, r *authapi.Route) { r.Host = "other.example" }, true, true},
-		"a stricter one below": {func(l *authapi.LiveConfig, r *authapi.Route) {
+		"another scope":         {func(_ *authapi.LiveConfig, r *route.Route) { r.Rules[0].Scopes = []string{"events:write"} }, true, false},
+		"no anonymous":          {func(_ *authapi.LiveConfig, r *route.Route) { r.Rules[0].Anonymous = false }, false, true},
+		"no rule for GET":       {func(_ *authapi.LiveConfig, r *route.Route) { r.Rules[0].Methods = []string{"POST"} }, true, true},
+		"no WebSockets":         {func(_ *authapi.LiveConfig, r *route.Route) { r.WebSocket = false }, true, true},
+		"another upstream":      {func(_ *authapi.LiveConfig, r *route.Route) { r.Upstream = "http://127.0.0.1:1" }, true, true},
+		"no upstream":           {func(_ *authapi.LiveConfig, r *route.Route) { r.Upstream = "" }, true, true},
+		"another path there":    {func(_ *authapi.LiveConfig, r *route.Route) { r.StripPrefix = true }, true, true},
+		"another host there":    {func(_ *authapi.LiveConfig, r *route.Route) { r.PreserveHost = true }, true, true},
+		"removed":               {func(l *authapi.LiveConfig, _ *route.Route) { l.Routes = nil }, true, true},
+		"only for another host": {func(_ *authapi.LiveConfig, r *route.Route) { r.Host = "other.example" }, true, true},
+		"a stricter one below": {func(l *authapi.LiveConfig, r *route.Route) {
 			below := *r
-			below.Name, below.PathPrefix, below.Rules = "live", "/api/v1/events/live", []authapi.RouteRule{{Methods: []string{"*"}, Scopes: []string{"triggers:read"}}}
+			below.Name, below.PathPrefix, below.Rules = "live", "/api/v1/events/live", []route.RouteRule{{Methods: []string{"*"}, Scopes: []string{"triggers:read"}}}
 			l.Routes = append(l.Routes, below)
 		}, true, true},
-		"the key is the application's": {func(_ *authapi.LiveConfig, r *authapi.Route) {
+		"the key is the application's": {func(_ *authapi.LiveConfig, r *route.Route) {
 			r.Credentials, r.Rules[0].Anonymous = []string{"authorization"}, false
 		}, true, true},
-		"one upstream more": {func(_ *authapi.LiveConfig, r *authapi.Route) { r.Upstreams = []string{"http://127.0.0.1:1"} }, false, false},
-		"other things": {func(l *authapi.LiveConfig, r *authapi.Route) {
+		"one upstream more": {func(_ *authapi.LiveConfig, r *route.Route) { r.Upstreams = []string{"http://127.0.0.1:1"} }, false, false},
+		"other things": {func(l *authapi.LiveConfig, r *route.Route) {
 			r.Timeout, r.Rules[0].Cost = r.Timeout/2, 7
 			l.Limit.APIKey = apitest.Rule(77)
-			l.Routes = append(l.Routes, authapi.Route{Name: "other", PathPrefix: "/other"})
+			l.Routes = append(l.Routes, route.Route{Name: "other", PathPrefix: "/other"})
 		}, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var cfg *authapi.Config
-			e, _ := apitest.StartSocketGateway(t, func(c *authapi.Config, r *authapi.Route) { cfg, r.Rules[0].Anonymous = c, true })
+			e, _ := apitest.StartSocketGateway(t, func(c *authapi.Config, r *route.Route) { cfg, r.Rules[0].Anonymous = c, true })
 			withKey, without := e.MustSocket(e.PutKey(nil, "events:read")), e.MustSocket("")
 			var witnesses []*websocket.Conn // whose keys are revoked one after another
 			var keys []state.APIKey

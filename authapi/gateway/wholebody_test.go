@@ -12,13 +12,15 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/limiter/longtest"
 	"sluice/raftfsm/state"
 )
 
 func startCountingModels(t *testing.T, change func(*authapi.Config)) *apitest.API {
-	return apitest.StartGateway(t, func(_ http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) }, func(c *authapi.Config, r *authapi.Route) {
-		c.Limit.Policies, r.MaxBodyBytes = []authapi.Policy{apitest.PolicyBy("each", apitest.Rule(1000), "json:model")}, 1<<30
+	return apitest.StartGateway(t, func(_ http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) }, func(c *authapi.Config, r *route.Route) {
+		c.Limit.Policies, r.MaxBodyBytes = []policy.Policy{apitest.PolicyBy("each", apitest.Rule(1000), "json:model")}, 1<<30
 		change(c)
 	})
 }

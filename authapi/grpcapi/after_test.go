@@ -9,11 +9,13 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"sluice/authapi"
+	"sluice/authapi/policy"
+	"sluice/authapi/ratelimit"
 	"sluice/limiter"
 )
 
 // newBudget limits the descriptor "user" to 100 a day, by a real limiter.
-func newBudget(t *testing.T, change func(*authapi.Policy)) *service {
+func newBudget(t *testing.T, change func(*policy.Policy)) *service {
 	return newService(t, func(c *authapi.Config) {
 		l, err := limiter.Open(limiter.Config{NodeID: "a", Incarnation: 1, Clock: c.Clock})
 		if err != nil {
@@ -23,15 +25,15 @@ func newBudget(t *testing.T, change func(*authapi.Policy)) *service {
 		l.SetState(limiter.State{HorizonMillis: start.Add(time.Hour).UnixMilli(), Rosters: []limiter.Roster{{Index: 1, Nodes: []string{"a"}}}})
 		p := descriptorPolicy("budget", 100, 86400)
 		change(&p)
-		c.Limits, c.Limit.Policies = l, []authapi.Policy{p}
-		c.Limit.Descriptors = []authapi.DescriptorRule{{Domain: "edge", Entries: entries("user", ""), Policy: "budget"}}
+		c.Limits, c.Limit.Policies = l, []policy.Policy{p}
+		c.Limit.Descriptors = []policy.DescriptorRule{{Domain: "edge", Entries: entries("user", ""), Policy: "budget"}}
 	})
 }
 
 // balance returns what is left for a user, or the debt as a negative number.
 func (s *service) balance(user string) int64 {
 	s.t.Helper()
-	st, _, err := s.api.LimitDescriptors("edge", []authapi.Descriptor{{Entries: entries("user", user)}})
+	st, _, err := s.api.LimitDescriptors("edge", []ratelimit.Descriptor{{Entries: entries("user", user)}})
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -41,17 +43,17 @@ func (s *service) balance(user string) int64 {
 func TestShouldRateLimit_ChargesAfterTheResponse(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
-		change       func(*authapi.Policy)
+		change       func(*policy.Policy)
 		looks        int
 		first, other int64
 	}{
-		"retries":      {func(*authapi.Policy) {}, 0, -20, 70},
-		"two streams":  {func(*authapi.Policy) {}, 2, -50, 40},
-		"sliding":      {func(p *authapi.Policy) { p.Rule.Algorithm = limiter.SlidingWindow }, 1, -20, 70},
-		"token bucket": {func(p *authapi.Policy) { p.Rule.Algorithm, p.Rule.Burst = limiter.TokenBucket, 100 }, 1, -20, 70},
-		"after":        {func(p *authapi.Policy) { p.Charge = "after" }, 0, -80, 10},
-		"before":       {func(p *authapi.Policy) { p.Charge = "before" }, 2, 10, 100},
-		"shadow":       {func(p *authapi.Policy) { p.Shadow = true }, 1, -20, 10},
+		"retries":      {func(*policy.Policy) {}, 0, -20, 70},
+		"two streams":  {func(*policy.Policy) {}, 2, -50, 40},
+		"sliding":      {func(p *policy.Policy) { p.Rule.Algorithm = limiter.SlidingWindow }, 1, -20, 70},
+		"token bucket": {func(p *policy.Policy) { p.Rule.Algorithm, p.Rule.Burst = limiter.TokenBucket, 100 }, 1, -20, 70},
+		"after":        {func(p *policy.Policy) { p.Charge = "after" }, 0, -80, 10},
+		"before":       {func(p *policy.Policy) { p.Charge = "before" }, 2, 10, 100},
+		"shadow":       {func(p *policy.Policy) { p.Shadow = true }, 1, -20, 10},
 	} {
 		s := newBudget(t, tt.change)
 		s.ask(90, descriptor("user", "a"))
@@ -69,7 +71,7 @@ func TestShouldRateLimit_ChargesAfterTheResponse(t *testing.T) {
 
 func TestShouldRateLimit_ChargeFillsAnOwnLimit(t *testing.T) {
 	t.Parallel()
-	s := newBudget(t, func(*authapi.Policy) {})
+	s := newBudget(t, func(*policy.Policy) {})
 	d := descriptor("user", "a")
 	d.Limit = &commonv3.RateLimitDescriptor_RateLimitOverride{RequestsPerUnit: 100, Unit: typev3.RateLimitUnit_HOUR}
 	for i, hits := range []uint64{90, 0, 30, 0, 1} {
@@ -91,7 +93,7 @@ func TestShouldRateLimit_RemainingIfOnlyTheCostIsTooHigh(t *testing.T) {
 		{Limit: 50, Window: 60, Algorithm: limiter.SlidingWindow},
 		{Limit: 50, Window: 60, Algorithm: limiter.TokenBucket, Burst: 50},
 	} {
-		s := newBudget(t, func(p *authapi.Policy) { p.Rule, p.Charge = rule, "before" })
+		s := newBudget(t, func(p *policy.Policy) { p.Rule, p.Charge = rule, "before" })
 		for _, call := range []struct{ hits, left uint32 }{{30, 20}, {30, 20}, {5, 15}} {
 			if got := s.ask(call.hits, descriptor("user", "a")).GetStatuses()[0].GetLimitRemaining(); got != call.left {
 				t.Errorf("%+v: %d remaining after %d hits, want %d", rule, got, call.hits, call.left)

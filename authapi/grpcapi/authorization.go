@@ -15,8 +15,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"sluice/authapi"
 	"sluice/authapi/edge"
+	"sluice/authapi/web"
 )
 
 // authorization is envoy.service.auth.v3.Authorization.
@@ -46,13 +46,13 @@ func (a *authorization) Check(ctx context.Context, req *authv3.CheckRequest) (*a
 	switch {
 	case answer.Status == http.StatusOK:
 		// An application that trusts its proxy must get no other host than the one that was checked.
-		answer.Headers = append(answer.Headers, authapi.HeaderPair{Name: forwardedHost, Value: d.Host})
+		answer.Headers = append(answer.Headers, web.HeaderPair{Name: forwardedHost, Value: d.Host})
 		names := append(a.server.api.IdentityHeaderNames(), edge.RealIPHeader, forwardedHost)
 		if slices.ContainsFunc(answer.Headers, isAuthorization) { // the route forwards tokens
 			names = append(names, "Authorization")
 		}
 		resp := allowed(answer, names, a.withheld(&answer, req.GetAttributes().GetRequest().GetHttp()))
-		hideCredentials(resp.GetOkResponse(), d, "sec-websocket-protocol", ", ", authapi.WithoutCredential)
+		hideCredentials(resp.GetOkResponse(), d, "sec-websocket-protocol", ", ", edge.WithoutCredential)
 		hideCredentials(resp.GetOkResponse(), d, "cookie", "; ", a.server.api.WithoutCookies)
 		resp.GetOkResponse().QueryParametersToRemove = answer.WithheldParameters(d.Path)
 		return resp, nil
@@ -63,15 +63,15 @@ func (a *authorization) Check(ctx context.Context, req *authv3.CheckRequest) (*a
 	return denied(answer), nil
 }
 
-func isAuthorization(h authapi.HeaderPair) bool { return h.Name == "Authorization" }
+func isAuthorization(h web.HeaderPair) bool { return h.Name == "Authorization" }
 
 // descriptionOf returns the request that Envoy asks about.
-func (a *authorization) descriptionOf(from *authv3.AttributeContext) (*authapi.Description, error) {
+func (a *authorization) descriptionOf(from *authv3.AttributeContext) (*edge.Description, error) {
 	r := from.GetRequest().GetHttp()
 	if r == nil {
 		return nil, status.Error(codes.InvalidArgument, "attributes.request.http is missing: only HTTP requests can be checked")
 	}
-	d := &authapi.Description{Method: r.GetMethod(), Host: r.GetHost(), Path: r.GetPath(), Scheme: r.GetScheme(), HasBody: r.GetSize() > 0}
+	d := &edge.Description{Method: r.GetMethod(), Host: r.GetHost(), Path: r.GetPath(), Scheme: r.GetScheme(), HasBody: r.GetSize() > 0}
 	if addr, err := netip.ParseAddr(from.GetSource().GetAddress().GetSocketAddress().GetAddress()); err == nil {
 		d.Source = addr.Unmap().WithZone("")
 	}
@@ -82,7 +82,7 @@ func (a *authorization) descriptionOf(from *authv3.AttributeContext) (*authapi.D
 		}
 		switch {
 		case a.server.api.ReadsHeader(name):
-			d.Headers = append(d.Headers, authapi.HeaderPair{Name: name, Value: value})
+			d.Headers = append(d.Headers, web.HeaderPair{Name: name, Value: value})
 		case name == "x-request-id":
 			d.RequestID = value
 		}
@@ -121,7 +121,7 @@ func (a *authorization) descriptionOf(from *authv3.AttributeContext) (*authapi.D
 }
 
 // withheld lists the headers of an admitted request that must not reach the application as the client sent them.
-func (a *authorization) withheld(answer *authapi.Answer, r *authv3.AttributeContext_HttpRequest) (names []string) {
+func (a *authorization) withheld(answer *edge.Answer, r *authv3.AttributeContext_HttpRequest) (names []string) {
 	for name := range r.GetHeaders() {
 		if a.server.api.Withheld(answer, name) {
 			names = append(names, name)
@@ -136,7 +136,7 @@ func (a *authorization) withheld(answer *authapi.Answer, r *authv3.AttributeCont
 }
 
 // hideCredentials makes Envoy remove credentials from a header that is a list. without returns the list without them.
-func hideCredentials(ok *authv3.OkHttpResponse, d *authapi.Description, name, separator string, without func(string) string) {
+func hideCredentials(ok *authv3.OkHttpResponse, d *edge.Description, name, separator string, without func(string) string) {
 	var lines []string
 	for _, h := range d.Headers {
 		if h.Name == name {
@@ -149,13 +149,13 @@ func hideCredentials(ok *authv3.OkHttpResponse, d *authapi.Description, name, se
 	case "":
 		ok.HeadersToRemove = append(ok.HeadersToRemove, name)
 	default:
-		ok.Headers = append(ok.Headers, overwrite(authapi.HeaderPair{Name: name, Value: kept}))
+		ok.Headers = append(ok.Headers, overwrite(web.HeaderPair{Name: name, Value: kept}))
 	}
 }
 
 // allowed builds the answer that lets a request pass. It sets the identity headers in names, and removes the client's copies
 // and the withheld headers.
-func allowed(answer authapi.Answer, names, withheld []string) *authv3.CheckResponse {
+func allowed(answer edge.Answer, names, withheld []string) *authv3.CheckResponse {
 	// Envoy removes headers after it has set them, so the identity headers are left to the loop below.
 	ok := &authv3.OkHttpResponse{HeadersToRemove: slices.DeleteFunc(withheld, func(sent string) bool {
 		return slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(name, sent) })
@@ -174,7 +174,7 @@ func allowed(answer authapi.Answer, names, withheld []string) *authv3.CheckRespo
 	}
 	for _, name := range names {
 		if value := identity[name]; value != "" {
-			ok.Headers = append(ok.Headers, overwrite(authapi.HeaderPair{Name: name, Value: value}))
+			ok.Headers = append(ok.Headers, overwrite(web.HeaderPair{Name: name, Value: value}))
 		} else {
 			ok.HeadersToRemove = append(ok.HeadersToRemove, name) // Envoy sets no empty header
 		}
@@ -191,7 +191,7 @@ func limitHeader(name string) bool {
 }
 
 // denied gives the client what it would get from the check over HTTP.
-func denied(answer authapi.Answer) *authv3.CheckResponse {
+func denied(answer edge.Answer) *authv3.CheckResponse {
 	no := &authv3.DeniedHttpResponse{Status: &typev3.HttpStatus{Code: typev3.StatusCode(answer.Status)}, Body: string(answer.Body)}
 	for _, h := range answer.Headers {
 		no.Headers = append(no.Headers, overwrite(h))
@@ -215,7 +215,7 @@ func codeOf(httpStatus int) codes.Code {
 	return codes.PermissionDenied
 }
 
-func overwrite(h authapi.HeaderPair) *corev3.HeaderValueOption {
+func overwrite(h web.HeaderPair) *corev3.HeaderValueOption {
 	return &corev3.HeaderValueOption{
 		Header:       &corev3.HeaderValue{Key: h.Name, Value: h.Value},
 		AppendAction: corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD,

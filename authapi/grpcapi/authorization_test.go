@@ -15,18 +15,20 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"sluice/authapi"
+	"sluice/authapi/edge/identity"
+	"sluice/authapi/policy/route"
 	"sluice/limiter"
 )
 
 // routed has routes for anonymous readers and for writers, and believes what 10.0.0.0/8 says of clients.
 func routed(c *authapi.Config) {
 	trust("10.0.0.0/8")(c)
-	c.Routes = []authapi.Route{
-		{Name: "events", PathPrefix: "/events", Rules: []authapi.RouteRule{
+	c.Routes = []route.Route{
+		{Name: "events", PathPrefix: "/events", Rules: []route.RouteRule{
 			{Methods: []string{"GET"}, Scopes: []string{"events:read"}, Anonymous: true, Cost: 1},
 			{Methods: []string{"*"}, Scopes: []string{"events:write"}, Cost: 5},
 		}},
-		{Name: "private", PathPrefix: "/private", Rules: []authapi.RouteRule{{Methods: []string{"GET"}}}},
+		{Name: "private", PathPrefix: "/private", Rules: []route.RouteRule{{Methods: []string{"GET"}}}},
 	}
 }
 
@@ -159,7 +161,7 @@ func TestCheck_IdentityByOtherNames(t *testing.T) {
 	t.Parallel()
 	s := newService(t, func(c *authapi.Config) {
 		routed(c)
-		c.Identity, _ = authapi.IdentityPreset("remote")
+		c.Identity, _ = identity.Preset("remote")
 	})
 	spoofed := map[string]string{"remote-user": "root", "remote-groups": "org_root", "remote-scopes": "*", "x-api-key": s.key("events:read")}
 	got := apply(spoofed, s.authorize(asked{method: "GET", host: "x.example", path: "/events", headers: spoofed}).GetOkResponse())
@@ -194,7 +196,7 @@ func TestCheck_OtherSpellings(t *testing.T) {
 	t.Parallel()
 	s := newService(t, func(c *authapi.Config) {
 		routed(c)
-		c.Identity, _ = authapi.IdentityPreset("remote")
+		c.Identity, _ = identity.Preset("remote")
 	})
 	for _, raw := range []bool{false, true} {
 		spoofed := map[string]string{"accept": "*/*", "x_kept": "kept", "x-forwarded-proto": "https"}
@@ -220,10 +222,10 @@ func TestCheck_ReservedHeadersAreRemoved(t *testing.T) {
 	t.Parallel()
 	s := newService(t, func(c *authapi.Config) {
 		routed(c)
-		rules := []authapi.RouteRule{{Methods: []string{"GET"}}}
+		rules := []route.RouteRule{{Methods: []string{"GET"}}}
 		c.Routes = append(c.Routes,
-			authapi.Route{Name: "basic", PathPrefix: "/basic", Credentials: []string{"x-api-key"}, Rules: rules},
-			authapi.Route{Name: "keyed", PathPrefix: "/keyed", Credentials: []string{"authorization"}, Rules: rules})
+			route.Route{Name: "basic", PathPrefix: "/basic", Credentials: []string{"x-api-key"}, Rules: rules},
+			route.Route{Name: "keyed", PathPrefix: "/keyed", Credentials: []string{"authorization"}, Rules: rules})
 	})
 	key := s.key("events:read")
 	for path, left := range map[string]string{"/events": "", "/basic": "authorization", "/keyed": "x-api-key"} {
@@ -472,9 +474,9 @@ func TestCheck_ContextExtensions(t *testing.T) {
 func TestCheck_Site(t *testing.T) {
 	t.Parallel()
 	s := newService(t, func(c *authapi.Config) {
-		c.Routes = []authapi.Route{
+		c.Routes = []route.Route{
 			{Host: "admin.example.com", PathPrefix: "/"},
-			{Host: "www.example.com", PathPrefix: "/", Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}}},
+			{Host: "www.example.com", PathPrefix: "/", Rules: []route.RouteRule{{Methods: []string{"*"}, Anonymous: true}}},
 		}
 	})
 	for site, want := range map[string]codes.Code{

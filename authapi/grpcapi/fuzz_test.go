@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"sluice/authapi"
+	"sluice/authapi/policy"
 )
 
 // Whatever a rate-limit request says, it gets a status for each descriptor, or an error that says what is wrong.
@@ -95,14 +96,14 @@ func TestShouldRateLimit_RulesAsDocumented(t *testing.T) {
 	random := rand.New(rand.NewPCG(seed, 1))
 	pick := func(list ...string) string { return list[random.IntN(len(list))] }
 	for round := range 30 {
-		var rules []authapi.DescriptorRule
-		var policies []authapi.Policy
+		var rules []policy.DescriptorRule
+		var policies []policy.Policy
 		for i := range 2 + random.IntN(12) {
-			r := authapi.DescriptorRule{Domain: "edge", Policy: "p" + string(rune('a'+i))}
+			r := policy.DescriptorRule{Domain: "edge", Policy: "p" + string(rune('a'+i))}
 			for range 1 + random.IntN(3) {
-				r.Entries = append(r.Entries, authapi.DescriptorEntry{Key: pick("k", "l"), Value: pick("", "*", "a*", "ab*", "a", "ab", "abc")})
+				r.Entries = append(r.Entries, policy.DescriptorEntry{Key: pick("k", "l"), Value: pick("", "*", "a*", "ab*", "a", "ab", "abc")})
 			}
-			if slices.ContainsFunc(rules, func(o authapi.DescriptorRule) bool { return slices.Equal(o.Entries, r.Entries) }) {
+			if slices.ContainsFunc(rules, func(o policy.DescriptorRule) bool { return slices.Equal(o.Entries, r.Entries) }) {
 				continue
 			}
 			rules = append(rules, r)
@@ -124,9 +125,9 @@ func TestShouldRateLimit_RulesAsDocumented(t *testing.T) {
 
 // searched is the policy of a descriptor: at each entry the rules stay that have the value, or else the longest beginning of it, or
 // else any value.
-func searched(rules []authapi.DescriptorRule, entries []authapi.DescriptorEntry) string {
+func searched(rules []policy.DescriptorRule, entries []policy.DescriptorEntry) string {
 	for i, e := range entries {
-		var best []authapi.DescriptorRule
+		var best []policy.DescriptorRule
 		longest := -2
 		for _, r := range rules {
 			if len(r.Entries) <= i || r.Entries[i].Key != e.Key {

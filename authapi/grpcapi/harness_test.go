@@ -19,6 +19,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/grpcapi"
+	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -45,7 +46,7 @@ func newService(t testing.TB, change func(*authapi.Config), changeGRPC ...func(*
 	s.cluster.Clock = clock
 	cfg := authapi.Config{
 		State: s.cluster, Cluster: s.cluster, Limits: s.limits, Sealer: authtest.NewSealer(), Clock: clock.Now,
-		Version: "1.2.3", NodeID: "node-a", Limit: authapi.DefaultLimits(),
+		Version: "1.2.3", NodeID: "node-a", Limit: policy.DefaultLimits(),
 	}
 	cfg.Limit.Anonymous, cfg.Limit.APIKey = rule(1000), rule(1000)
 	if change != nil {

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"sluice/authapi"
+	"sluice/authapi/policy"
 )
 
 func TestShouldRateLimit_StarsAnywhere(t *testing.T) {
@@ -15,7 +16,7 @@ func TestShouldRateLimit_StarsAnywhere(t *testing.T) {
 			name := "p" + strconv.Itoa(i)
 			patterns[name] = value
 			c.Limit.Policies = append(c.Limit.Policies, descriptorPolicy(name, 1, 60))
-			c.Limit.Descriptors = append(c.Limit.Descriptors, authapi.DescriptorRule{Domain: "edge", Entries: entries("path", value), Policy: name})
+			c.Limit.Descriptors = append(c.Limit.Descriptors, policy.DescriptorRule{Domain: "edge", Entries: entries("path", value), Policy: name})
 		}
 	})
 	for value, want := range map[string]string{

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"sluice/authapi"
 	"sluice/authapi/policy"
+	"sluice/authapi/ratelimit"
 	"sluice/limiter"
 	"sluice/limiter/calendar"
 )
@@ -27,10 +27,10 @@ type rateLimits struct {
 
 // ShouldRateLimit implements the service.
 func (r *rateLimits) ShouldRateLimit(ctx context.Context, req *ratelimitv3.RateLimitRequest) (*ratelimitv3.RateLimitResponse, error) {
-	list := make([]authapi.Descriptor, 0, min(len(req.GetDescriptors()), authapi.MaxDescriptors+1))
+	list := make([]ratelimit.Descriptor, 0, min(len(req.GetDescriptors()), policy.MaxDescriptors+1))
 	hits := int64(max(req.GetHitsAddend(), 1))
 	for i, from := range req.GetDescriptors() {
-		if i > authapi.MaxDescriptors {
+		if i > policy.MaxDescriptors {
 			break // too many already, which LimitDescriptors says
 		}
 		d, err := descriptorOf(from, hits)
@@ -67,8 +67,8 @@ type fieldError string
 func (e fieldError) Error() string { return string(e) }
 
 // descriptorOf translates a descriptor. hits is its cost unless it has a hits_addend.
-func descriptorOf(from *commonv3.RateLimitDescriptor, hits int64) (authapi.Descriptor, error) {
-	d := authapi.Descriptor{Cost: hits, Entries: make([]authapi.DescriptorEntry, 0, min(len(from.GetEntries()), authapi.MaxEntries+1))}
+func descriptorOf(from *commonv3.RateLimitDescriptor, hits int64) (ratelimit.Descriptor, error) {
+	d := ratelimit.Descriptor{Cost: hits, Entries: make([]policy.DescriptorEntry, 0, min(len(from.GetEntries()), policy.MaxEntries+1))}
 	if from.GetIsNegativeHits() {
 		return d, fieldError("is_negative_hits must not be set: refunds are not supported")
 	}
@@ -76,10 +76,10 @@ func descriptorOf(from *commonv3.RateLimitDescriptor, hits int64) (authapi.Descr
 		d.Cost = int64(min(own.GetValue(), uint64(policy.MaxCost))) // it may come from a client's header, and must not fail the call
 	}
 	for i, e := range from.GetEntries() {
-		if i > authapi.MaxEntries {
+		if i > policy.MaxEntries {
 			break
 		}
-		d.Entries = append(d.Entries, authapi.DescriptorEntry{Key: e.GetKey(), Value: e.GetValue()})
+		d.Entries = append(d.Entries, policy.DescriptorEntry{Key: e.GetKey(), Value: e.GetValue()})
 	}
 	if own := from.GetLimit(); own != nil {
 		rule, err := ruleOf(own)
@@ -123,7 +123,7 @@ var periodUnits = map[string]ratelimitv3.RateLimitResponse_RateLimit_Unit{
 }
 
 // statusOf returns what Envoy is told of a descriptor.
-func statusOf(st *authapi.DescriptorStatus) *ratelimitv3.RateLimitResponse_DescriptorStatus {
+func statusOf(st *ratelimit.DescriptorStatus) *ratelimitv3.RateLimitResponse_DescriptorStatus {
 	out := &ratelimitv3.RateLimitResponse_DescriptorStatus{Code: ratelimitv3.RateLimitResponse_OK}
 	if st.Policy == "" {
 		return out
@@ -138,7 +138,7 @@ func statusOf(st *authapi.DescriptorStatus) *ratelimitv3.RateLimitResponse_Descr
 }
 
 // limitOf converts a limit to Envoy's units, using the largest unit that divides the window.
-func limitOf(st *authapi.DescriptorStatus) *ratelimitv3.RateLimitResponse_RateLimit {
+func limitOf(st *ratelimit.DescriptorStatus) *ratelimitv3.RateLimitResponse_RateLimit {
 	out := &ratelimitv3.RateLimitResponse_RateLimit{Name: st.Policy, RequestsPerUnit: clamp(st.Rule.Limit)}
 	if c, ok := st.Rule.Calendar(); ok {
 		out.Unit = periodUnits[c.Period()]

@@ -16,6 +16,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/grpcapi"
+	"sluice/authapi/policy"
 	"sluice/limiter"
 )
 
@@ -33,16 +34,16 @@ func descriptor(pairs ...string) *commonv3.RateLimitDescriptor {
 	return d
 }
 
-func entries(pairs ...string) (out []authapi.DescriptorEntry) {
+func entries(pairs ...string) (out []policy.DescriptorEntry) {
 	for i := 0; i < len(pairs); i += 2 {
-		out = append(out, authapi.DescriptorEntry{Key: pairs[i], Value: pairs[i+1]})
+		out = append(out, policy.DescriptorEntry{Key: pairs[i], Value: pairs[i+1]})
 	}
 	return out
 }
 
-func descriptorPolicy(name string, limit, window int64) authapi.Policy {
-	return authapi.Policy{
-		Name: name, By: []authapi.Dimension{authapi.ByDescriptor}, Rule: limiter.Rule{Limit: limit, Window: window, Algorithm: limiter.FixedWindow},
+func descriptorPolicy(name string, limit, window int64) policy.Policy {
+	return policy.Policy{
+		Name: name, By: []policy.Dimension{policy.ByDescriptor}, Rule: limiter.Rule{Limit: limit, Window: window, Algorithm: limiter.FixedWindow},
 	}
 }
 
@@ -50,10 +51,10 @@ func descriptorPolicy(name string, limit, window int64) authapi.Policy {
 func edgeDomain(c *authapi.Config) {
 	shadow := descriptorPolicy("trial", 1, 60)
 	shadow.Shadow = true
-	c.Limit.Policies = []authapi.Policy{
+	c.Limit.Policies = []policy.Policy{
 		descriptorPolicy("per-address", 3, 60), descriptorPolicy("search", 5, 3600), descriptorPolicy("ten", 10, 600), shadow,
 	}
-	c.Limit.Descriptors = []authapi.DescriptorRule{
+	c.Limit.Descriptors = []policy.DescriptorRule{
 		{Domain: "edge", Entries: entries("remote_address", ""), Policy: "per-address"},
 		{Domain: "edge", Entries: entries("remote_address", "10.0.0.1"), Unlimited: true},
 		{Domain: "edge", Entries: entries("path", "/search"), Policy: "search"},
@@ -244,7 +245,7 @@ func TestShouldRateLimit_Shadow(t *testing.T) {
 	if resp := s.ask(0, trial, descriptor("remote_address", "192.0.2.1")); resp.GetOverallCode() != over || resp.GetStatuses()[0].GetCode() != okCode {
 		t.Errorf("beside one that is over: %v", resp)
 	}
-	if got := s.api.ShadowCounts(); len(got) != 1 || got[0] != (authapi.ShadowCount{Policy: "trial", Admitted: 1, Refused: 2}) {
+	if got := s.api.ShadowCounts(); len(got) != 1 || got[0] != (policy.ShadowCount{Policy: "trial", Admitted: 1, Refused: 2}) {
 		t.Errorf("shadow counts %v, want 1 admitted and 2 refused: what another refused is not the shadow's", got)
 	}
 }
@@ -297,12 +298,12 @@ func TestShouldRateLimit_DecidesWhateverAClientSends(t *testing.T) {
 func TestShouldRateLimit_Malformed(t *testing.T) {
 	t.Parallel()
 	s := newService(t, edgeDomain)
-	long := strings.Repeat("x", authapi.MaxEntryText+1)
-	many := make([]*commonv3.RateLimitDescriptor, authapi.MaxDescriptors+1)
+	long := strings.Repeat("x", policy.MaxEntryText+1)
+	many := make([]*commonv3.RateLimitDescriptor, policy.MaxDescriptors+1)
 	for i := range many {
 		many[i] = descriptor("path", "/search")
 	}
-	deep := make([]string, 2*(authapi.MaxEntries+1))
+	deep := make([]string, 2*(policy.MaxEntries+1))
 	for i := range deep {
 		deep[i] = "k"
 	}
@@ -371,23 +372,23 @@ func TestShouldRateLimit_Undecided(t *testing.T) {
 
 func TestNew_DescriptorRules(t *testing.T) {
 	t.Parallel()
-	policy := descriptorPolicy("p", 1, 60)
+	named := descriptorPolicy("p", 1, 60)
 	for _, tt := range []struct {
 		name string
-		rule authapi.DescriptorRule
+		rule policy.DescriptorRule
 		want string
 	}{
-		{"no domain", authapi.DescriptorRule{Entries: entries("a", ""), Policy: "p"}, "domain"},
-		{"no entries", authapi.DescriptorRule{Domain: "d", Policy: "p"}, "entries"},
-		{"no key", authapi.DescriptorRule{Domain: "d", Entries: entries("", "x"), Policy: "p"}, "key"},
-		{"no policy", authapi.DescriptorRule{Domain: "d", Entries: entries("a", "")}, "policy"},
-		{"both", authapi.DescriptorRule{Domain: "d", Entries: entries("a", ""), Policy: "p", Unlimited: true}, "policy"},
-		{"of requests", authapi.DescriptorRule{Domain: "d", Entries: entries("a", ""), Policy: "requests"}, `"requests" is not the name of a policy for descriptors`},
-		{"twice", authapi.DescriptorRule{Domain: "d", Entries: entries("twice", ""), Policy: "p"}, "another one"},
+		{"no domain", policy.DescriptorRule{Entries: entries("a", ""), Policy: "p"}, "domain"},
+		{"no entries", policy.DescriptorRule{Domain: "d", Policy: "p"}, "entries"},
+		{"no key", policy.DescriptorRule{Domain: "d", Entries: entries("", "x"), Policy: "p"}, "key"},
+		{"no policy", policy.DescriptorRule{Domain: "d", Entries: entries("a", "")}, "policy"},
+		{"both", policy.DescriptorRule{Domain: "d", Entries: entries("a", ""), Policy: "p", Unlimited: true}, "policy"},
+		{"of requests", policy.DescriptorRule{Domain: "d", Entries: entries("a", ""), Policy: "requests"}, `"requests" is not the name of a policy for descriptors`},
+		{"twice", policy.DescriptorRule{Domain: "d", Entries: entries("twice", ""), Policy: "p"}, "another one"},
 	} {
-		err := authapi.CheckPolicies(authapi.LimitConfig{
-			Policies:    []authapi.Policy{policy, {Name: "requests", By: []authapi.Dimension{authapi.ByAddress}, Rule: rule(1)}},
-			Descriptors: []authapi.DescriptorRule{{Domain: "d", Entries: entries("twice", ""), Unlimited: true}, tt.rule},
+		err := policy.CheckPolicies(policy.LimitConfig{
+			Policies:    []policy.Policy{named, {Name: "requests", By: []policy.Dimension{policy.ByAddress}, Rule: rule(1)}},
+			Descriptors: []policy.DescriptorRule{{Domain: "d", Entries: entries("twice", ""), Unlimited: true}, tt.rule},
 		}, nil)
 		if err == nil || !strings.Contains(err.Error(), "descriptor 2: ") || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: %v, want %q", tt.name, err, tt.want)
@@ -401,9 +402,9 @@ func TestShouldRateLimit_ChangesLive(t *testing.T) {
 	s := newService(t, edgeDomain)
 	search := descriptor("path", "/search")
 	s.ask(4, search)
-	live := authapi.LiveConfig{Limit: authapi.LimitConfig{
-		Policies:    []authapi.Policy{descriptorPolicy("search", 9, 3600)},
-		Descriptors: []authapi.DescriptorRule{{Domain: "edge", Entries: entries("path", ""), Policy: "search"}},
+	live := authapi.LiveConfig{Limit: policy.LimitConfig{
+		Policies:    []policy.Policy{descriptorPolicy("search", 9, 3600)},
+		Descriptors: []policy.DescriptorRule{{Domain: "edge", Entries: entries("path", ""), Policy: "search"}},
 	}}
 	if err := s.api.SetLive(live); err != nil {
 		t.Fatal(err)

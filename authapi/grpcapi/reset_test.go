@@ -4,15 +4,15 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi"
 	"sluice/authapi/gubernatorpb"
+	"sluice/authapi/policy"
 	"sluice/limiter"
 )
 
 // A client that sleeps until reset_time gets all that its limit allows.
 func TestGubernator_ResetTimeIsInMilliseconds(t *testing.T) {
 	t.Parallel()
-	s := newBudget(t, func(*authapi.Policy) {})
+	s := newBudget(t, func(*policy.Policy) {})
 	s.clock.Advance(250 * time.Millisecond)
 	hit := func() *gubernatorpb.RateLimitResp {
 		t.Helper()
@@ -34,7 +34,7 @@ func TestGubernator_ResetTimeIsInMilliseconds(t *testing.T) {
 func TestShouldRateLimit_ResetIsWithinTheWindow(t *testing.T) {
 	t.Parallel()
 	for algorithm, want := range map[limiter.Algorithm]time.Duration{limiter.FixedWindow: 750 * time.Millisecond, limiter.SlidingWindow: time.Second} {
-		s := newBudget(t, func(p *authapi.Policy) { p.Rule = limiter.Rule{Limit: 1, Window: 1, Algorithm: algorithm} })
+		s := newBudget(t, func(p *policy.Policy) { p.Rule = limiter.Rule{Limit: 1, Window: 1, Algorithm: algorithm} })
 		s.clock.Advance(250 * time.Millisecond)
 		for range 2 {
 			if got := s.ask(0, descriptor("user", "ada")).GetStatuses()[0].GetDurationUntilReset().AsDuration(); got != want {

@@ -17,6 +17,7 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/authapi/grpcapi"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/refusal"
 	"sluice/authapi/requestlog"
 )
@@ -48,12 +49,12 @@ type accessResult struct{ code, authorization string }
 
 func pick[T any](rng *rand.Rand, list ...T) T { return list[rng.IntN(len(list))] }
 
-func randomAccessRoutes(rng *rand.Rand, upstream string) (routes []authapi.Route) {
+func randomAccessRoutes(rng *rand.Rand, upstream string) (routes []route.Route) {
 	for _, path := range []string{"/", "/admin", "/admin/logs"} {
-		r := authapi.Route{
+		r := route.Route{
 			Name: path, PathPrefix: path, Upstream: upstream, ForwardToken: rng.IntN(2) == 0,
 			Credentials: []string{"x-api-key", "scheme:Bearer", "header:x-token", "query:token"},
-			Rules:       []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}},
+			Rules:       []route.RouteRule{{Methods: []string{"*"}, Anonymous: true}},
 		}
 		for range pick(rng, 0, 0, 1, 3) {
 			network := pick(rng, "192.0.2.0/25", "192.0.2.128/32", "2001:db8::/32", "127.0.0.0/8", "0.0.0.0/0")
@@ -65,7 +66,7 @@ func randomAccessRoutes(rng *rand.Rand, upstream string) (routes []authapi.Route
 }
 
 // accessModel is the model. owned means that only Sluice fills Authorization.
-func accessModel(routes []authapi.Route, meant []int, client string, who accessCaller) (want accessResult, owned bool) {
+func accessModel(routes []route.Route, meant []int, client string, who accessCaller) (want accessResult, owned bool) {
 	addr, _ := netip.ParseAddr(strings.NewReplacer("::ffff:", "", "64:ff9b::", "").Replace(client))
 	forwarding := 0
 	for _, i := range meant {

@@ -36,7 +36,9 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/gubernatorpb"
 	"sluice/authapi/histogram"
+	"sluice/authapi/ratelimit"
 	"sluice/authapi/tick"
+	"sluice/raftfsm/state"
 )
 
 const (
@@ -283,9 +285,9 @@ func (s *Server) mayCallWithoutToken(ctx context.Context) error {
 // failure converts an error from authapi to a gRPC status.
 func (s *Server) failure(method string, err error) error {
 	switch {
-	case errors.Is(err, authapi.ErrUnavailable), errors.Is(err, authapi.ErrUnknown), errors.Is(err, authapi.ErrOverloaded):
+	case errors.Is(err, state.ErrUnavailable), errors.Is(err, state.ErrUnknown), errors.Is(err, state.ErrOverloaded):
 		return status.Error(codes.Unavailable, "this node cannot decide now; nothing was spent")
-	case errors.Is(err, authapi.ErrDescriptor), errors.Is(err, authapi.ErrGubernator):
+	case errors.Is(err, ratelimit.ErrDescriptor), errors.Is(err, ratelimit.ErrGubernator):
 		return status.Error(codes.InvalidArgument, err.Error())
 	}
 	s.log.Error("call failed", "method", method, "error", err)

@@ -28,6 +28,7 @@ import (
 	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/grpcapi"
 	"sluice/authapi/gubernatorpb"
+	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/limiter/longtest"
 )
@@ -151,7 +152,7 @@ func TestServer_ShutdownFinishesCalls(t *testing.T) {
 
 // slowLimits holds the first decision until it is told to go on.
 type slowLimits struct {
-	authapi.Limits
+	policy.Limits
 	entered, leave chan struct{}
 }
 

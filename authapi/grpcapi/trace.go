@@ -11,14 +11,14 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"sluice/authapi"
+	"sluice/authapi/edge"
 )
 
 // metadataCarrier reads a call's metadata.
 type metadataCarrier metadata.MD
 
 func (m metadataCarrier) Get(key string) string {
-	return authapi.TraceHeader(key, metadata.MD(m).Get(key))
+	return edge.TraceHeader(key, metadata.MD(m).Get(key))
 }
 func (m metadataCarrier) Set(string, string) {}
 func (m metadataCarrier) Keys() []string     { return nil }

@@ -7,6 +7,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
@@ -15,9 +17,9 @@ func TestKeyVerify_BalancesAndHolds(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
 		apitest.UseLog(t, c)
-		c.Limit.Policies = []authapi.Policy{
-			apitest.Balance("credits", authapi.ByOwner), apitest.Slots("parallel", 1, authapi.ByOwner),
-			apitest.PolicyBy("month", apitest.Monthly(5000), authapi.ByOwner),
+		c.Limit.Policies = []policy.Policy{
+			apitest.Balance("credits", policy.ByOwner), apitest.Slots("parallel", 1, policy.ByOwner),
+			apitest.PolicyBy("month", apitest.Monthly(5000), policy.ByOwner),
 		}
 	})
 	service, key := e.PutKey(nil, "*"), e.PutKey(func(k *state.APIKey) { k.Owner = "acme" }, "events:read")
@@ -87,10 +89,10 @@ func TestKeyVerify_QuotasTakeTheHoldIfNothingHasAPrice(t *testing.T) {
 	t.Parallel()
 	month, minute := apitest.Monthly(5000), apitest.Rule(100)
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
-		c.Routes = []authapi.Route{{Name: "r", PathPrefix: "/r", Rules: []authapi.RouteRule{{Methods: []string{"GET"}}}}}
-		c.Limit.Policies = []authapi.Policy{
-			{Name: "month", Rule: month, By: []authapi.Dimension{authapi.ByOrganization}, Routes: []string{"r"}},
-			{Name: "minute", Rule: minute, By: []authapi.Dimension{authapi.ByOrganization}, Routes: []string{"r"}},
+		c.Routes = []route.Route{{Name: "r", PathPrefix: "/r", Rules: []route.RouteRule{{Methods: []string{"GET"}}}}}
+		c.Limit.Policies = []policy.Policy{
+			{Name: "month", Rule: month, By: []policy.Dimension{policy.ByOrganization}, Routes: []string{"r"}},
+			{Name: "minute", Rule: minute, By: []policy.Dimension{policy.ByOrganization}, Routes: []string{"r"}},
 		}
 	})
 	service := e.PutKey(nil, "*")

@@ -9,6 +9,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
 	"sluice/limiter/quota"
 )
 
@@ -17,7 +18,7 @@ func TestKeyVerify_TheLastCreditOfABatch(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
 		apitest.UseLog(t, c)
-		c.Limit.Policies = []authapi.Policy{apitest.Balance("credits", authapi.ByOwner)}
+		c.Limit.Policies = []policy.Policy{apitest.Balance("credits", policy.ByOwner)}
 	})
 	p := e.Register()
 	service := apitest.SecretOf(e.KeyWith(p.Token, p.Org, nil))

@@ -7,6 +7,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest"
+	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -14,7 +15,7 @@ import (
 func TestKeyVerify_SpendsAQuotaOnce(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
-		c.Limit.Policies = []authapi.Policy{apitest.PolicyBy("sold", apitest.Daily(6), "organization")}
+		c.Limit.Policies = []policy.Policy{apitest.PolicyBy("sold", apitest.Daily(6), "organization")}
 	})
 	service, check := e.PutKey(nil, "tokens:introspect"), object{"credential": e.PutKey(nil, "events:read")}
 	for range 2 {

@@ -11,6 +11,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/cluster"
+	"sluice/authapi/policy"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
@@ -20,7 +21,7 @@ func TestKeyVerify_ARetryHoldsOnce(t *testing.T) {
 	for _, call := range []string{"verify", "verify-many"} {
 		e := apitest.StartAccounts(t, func(c *authapi.Config) {
 			apitest.UseLog(t, c)
-			c.Limit.Policies = []authapi.Policy{apitest.Balance("credits", authapi.ByOwner)}
+			c.Limit.Policies = []policy.Policy{apitest.Balance("credits", policy.ByOwner)}
 		})
 		service, key := e.PutKey(nil, "*"), e.PutKey(func(k *state.APIKey) { k.Owner = "acme" }, "events:read")
 		name := quota.BalanceName{Organization: "org_1", Policy: "credits", By: quota.ByOwner, Subject: "acme"}
@@ -63,7 +64,7 @@ func TestKeyVerify_RefusesAHoldWhoseAnswerCannotBeStored(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
 		apitest.UseLog(t, c)
-		c.Limit.Policies = []authapi.Policy{apitest.Balance("credits", authapi.ByOwner)}
+		c.Limit.Policies = []policy.Policy{apitest.Balance("credits", policy.ByOwner)}
 	})
 	p := e.Register()
 	service := apitest.SecretOf(e.KeyWith(p.Token, p.Org, nil))
@@ -95,7 +96,7 @@ func openHoldShop(t *testing.T) *holdShop {
 	s := &holdShop{balance: quota.BalanceName{Organization: "org_1", Policy: "credits", By: quota.ByOwner, Subject: "acme"}}
 	s.API = apitest.StartAccounts(t, func(c *authapi.Config) {
 		apitest.UseLog(t, c)
-		c.Limit.Policies = []authapi.Policy{apitest.Balance("credits", authapi.ByOwner), apitest.PolicyBy("rate", apitest.Window(4, 3600), authapi.ByOwner)}
+		c.Limit.Policies = []policy.Policy{apitest.Balance("credits", policy.ByOwner), apitest.PolicyBy("rate", apitest.Window(4, 3600), policy.ByOwner)}
 	})
 	s.service, s.key = s.PutKey(nil, "*"), s.PutKey(func(k *state.APIKey) { k.Owner = "acme" }, "events:read")
 	s.Grant(s.balance, 1000)

@@ -8,6 +8,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest"
+	"sluice/authapi/policy"
 	"sluice/limiter"
 )
 
@@ -15,7 +16,7 @@ import (
 func newSold(t *testing.T) (e *apitest.API, quotas *authtest.Quotas, service string) {
 	e = apitest.StartAccounts(t, func(c *authapi.Config) {
 		quotas = apitest.UseQuotas(t, c)
-		c.Limit.Policies = []authapi.Policy{apitest.PolicyBy("sold", apitest.Monthly(50), authapi.ByKey)}
+		c.Limit.Policies = []policy.Policy{apitest.PolicyBy("sold", apitest.Monthly(50), policy.ByKey)}
 	})
 	return e, quotas, e.PutKey(nil, "tokens:introspect")
 }

@@ -5,6 +5,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
@@ -20,10 +22,10 @@ func TestKeyVerify_AHoldThatMissesItsBalanceIsRefused(t *testing.T) {
 			t.Parallel()
 			e := apitest.StartAccounts(t, func(c *authapi.Config) {
 				apitest.UseLog(t, c)
-				c.Routes = []authapi.Route{{Name: "chat", PathPrefix: "/chat", Rules: []authapi.RouteRule{{Methods: []string{"*"}}}}}
-				credits := apitest.Balance("credits", authapi.ByOwner)
+				c.Routes = []route.Route{{Name: "chat", PathPrefix: "/chat", Rules: []route.RouteRule{{Methods: []string{"*"}}}}}
+				credits := apitest.Balance("credits", policy.ByOwner)
 				credits.Routes = tt.routes
-				c.Limit.Policies = []authapi.Policy{credits}
+				c.Limit.Policies = []policy.Policy{credits}
 			})
 			service, key := e.PutKey(nil, "*"), e.PutKey(func(k *state.APIKey) { k.Owner = "acme" }, "events:read")
 			e.Grant(quota.BalanceName{Organization: "org_1", Policy: "credits", By: quota.ByOwner, Subject: "acme"}, 1000)

@@ -8,20 +8,22 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 )
 
 func TestKeyVerify_AppliesARoute(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
-		c.Routes = []authapi.Route{
-			{Name: "one", PathPrefix: "/one", Rules: []authapi.RouteRule{{Methods: []string{"GET"}, Cost: 10}}},
-			{Name: "two", PathPrefix: "/two", Rules: []authapi.RouteRule{
+		c.Routes = []route.Route{
+			{Name: "one", PathPrefix: "/one", Rules: []route.RouteRule{{Methods: []string{"GET"}, Cost: 10}}},
+			{Name: "two", PathPrefix: "/two", Rules: []route.RouteRule{
 				{Methods: []string{"GET"}, Free: true}, {Methods: []string{"POST"}, Scopes: []string{"events:write"}},
 			}},
 		}
-		month := apitest.PolicyBy("month", apitest.Monthly(40), authapi.ByKey)
+		month := apitest.PolicyBy("month", apitest.Monthly(40), policy.ByKey)
 		month.Routes = []string{"one", "two"}
-		c.Limit.Policies = []authapi.Policy{month}
+		c.Limit.Policies = []policy.Policy{month}
 	})
 	service, key := e.PutKey(nil, "*"), e.PutKey(nil, "events:read")
 	for _, step := range []struct {
@@ -66,8 +68,8 @@ func TestKeyVerify_AppliesARoute(t *testing.T) {
 func TestKeyVerify_AProxyDoesNotPassARoutesNetworks(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
-		rules := []authapi.RouteRule{{Methods: []string{"GET"}}}
-		c.Routes = []authapi.Route{
+		rules := []route.RouteRule{{Methods: []string{"GET"}}}
+		c.Routes = []route.Route{
 			{Name: "office", PathPrefix: "/office", Rules: rules, AllowedNetworks: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}},
 			{Name: "open", PathPrefix: "/open", Rules: rules},
 		}

@@ -6,7 +6,9 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
 	"sluice/authapi/policy/price"
+	"sluice/authapi/policy/route"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
@@ -17,13 +19,13 @@ type sharedRoute struct {
 	stranger, seller string // keys with all scopes
 }
 
-func startSharedRoute(t *testing.T, p authapi.Policy) sharedRoute {
+func startSharedRoute(t *testing.T, p policy.Policy) sharedRoute {
 	p.Routes = []string{"r"}
 	s := sharedRoute{API: apitest.StartAccounts(t, func(c *authapi.Config) {
 		apitest.UseLog(t, c)
 		apitest.TrustLoopback(c)
-		c.Routes = []authapi.Route{{Name: "r", PathPrefix: "/r", Rules: []authapi.RouteRule{{Methods: []string{"GET"}, Scopes: []string{"events:read"}}}}}
-		c.Limit.Policies = []authapi.Policy{p}
+		c.Routes = []route.Route{{Name: "r", PathPrefix: "/r", Rules: []route.RouteRule{{Methods: []string{"GET"}, Scopes: []string{"events:read"}}}}}
+		c.Limit.Policies = []policy.Policy{p}
 	})}
 	s.Cluster.PutOrganization(state.Organization{ID: "org_seller", Seller: true})
 	s.stranger, s.seller = s.PutKey(nil, "*"), s.customer("", "*")
@@ -55,7 +57,7 @@ func (s sharedRoute) wantPasses(n int) {
 
 func TestSharedLimits_IgnoreForbiddenRequests(t *testing.T) {
 	t.Parallel()
-	for _, by := range []authapi.Dimension{authapi.ByRoute, authapi.ByOrganization} {
+	for _, by := range []policy.Dimension{policy.ByRoute, policy.ByOrganization} {
 		s := startSharedRoute(t, apitest.PolicyBy("shared", apitest.Rule(5), by))
 		key := s.customer("idle", "tokens:introspect")
 		for range 6 {
@@ -68,21 +70,21 @@ func TestSharedLimits_IgnoreForbiddenRequests(t *testing.T) {
 
 func TestSharedLimits_TakeOnlyASellersCost(t *testing.T) {
 	t.Parallel()
-	s := startSharedRoute(t, apitest.PolicyBy("shared", apitest.Monthly(10), authapi.ByRoute))
+	s := startSharedRoute(t, apitest.PolicyBy("shared", apitest.Monthly(10), policy.ByRoute))
 	s.verify(s.stranger, object{"cost": 9}, "valid")
 	hold := s.verify(s.stranger, object{"hold": 1}, "valid")["hold_id"]
 	s.Want(s.Send("POST", fmt.Sprintf("/api/v1/holds/%s/settle", hold), s.PutKey(nil, "*"), object{"cost": 1e12}), 200, "")
 	s.verify(s.seller, object{"cost": 5}, "valid")
 	s.wantPasses(3)
 
-	s = startSharedRoute(t, apitest.PolicyBy("shared", apitest.Monthly(4), authapi.ByOrganization))
+	s = startSharedRoute(t, apitest.PolicyBy("shared", apitest.Monthly(4), policy.ByOrganization))
 	s.verify(s.customer("greedy", "*"), object{"cost": 4}, "valid")
 	s.wantPasses(3)
 }
 
 func TestSharedLimits_GiveSlotsOnlyToASellersHold(t *testing.T) {
 	t.Parallel()
-	s := startSharedRoute(t, apitest.Slots("shared", 1, authapi.ByRoute))
+	s := startSharedRoute(t, apitest.Slots("shared", 1, policy.ByRoute))
 	s.verify(s.stranger, object{"hold": 1, "ttl_seconds": 86400}, "valid")
 	s.verify(s.seller, object{"hold": 1}, "valid")
 	s.verify(s.seller, object{"hold": 1}, "too_many_in_flight")
@@ -90,7 +92,7 @@ func TestSharedLimits_GiveSlotsOnlyToASellersHold(t *testing.T) {
 
 func TestSharedLimits_CountAClaimedAddressSeparately(t *testing.T) {
 	t.Parallel()
-	s := startSharedRoute(t, apitest.PolicyBy("shared", apitest.Rule(5), authapi.ByAddress, authapi.ByRoute))
+	s := startSharedRoute(t, apitest.PolicyBy("shared", apitest.Rule(5), policy.ByAddress, policy.ByRoute))
 	s.verify(s.stranger, object{"ip": "127.0.0.1", "cost": 5}, "valid")
 	s.verify(s.stranger, object{"ip": "127.0.0.1"}, "rate_limit_exceeded")
 	s.wantPasses(5)
@@ -98,7 +100,7 @@ func TestSharedLimits_CountAClaimedAddressSeparately(t *testing.T) {
 
 func TestSharedLimits_TakeOnlyASellersTag(t *testing.T) {
 	t.Parallel()
-	p := apitest.PolicyBy("shared", apitest.Monthly(10), authapi.ByRoute)
+	p := apitest.PolicyBy("shared", apitest.Monthly(10), policy.ByRoute)
 	p.Prices = []price.Row{{Tags: []string{"big"}, Cost: new(int64(5))}, {Tags: []string{"free"}, Cost: new(int64(0))}}
 	s := startSharedRoute(t, p)
 	s.verify(s.stranger, object{"tag": "big"}, "valid")
@@ -110,7 +112,7 @@ func TestSharedLimits_TakeOnlyASellersTag(t *testing.T) {
 
 func TestKeyVerify_ATagWithAPriceStatesACost(t *testing.T) {
 	t.Parallel()
-	p := apitest.Balance("credits", authapi.ByOrganization)
+	p := apitest.Balance("credits", policy.ByOrganization)
 	p.Prices = []price.Row{{Tags: []string{"big"}, Routes: []string{"r"}, Cost: new(int64(40_000))}}
 	s := startSharedRoute(t, p)
 	user := s.Register()

@@ -8,6 +8,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/authapi/policy"
 	"sluice/raftfsm/state"
 )
 
@@ -178,7 +179,7 @@ func TestKeyVerify_SpendsNoStrangersAddress(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
 		c.Auth.Introspectors = []string{"org_1"}
-		c.Limit.Policies = []authapi.Policy{{Name: "address", By: []authapi.Dimension{authapi.ByAddress}, Rule: apitest.Rule(100)}}
+		c.Limit.Policies = []policy.Policy{{Name: "address", By: []policy.Dimension{policy.ByAddress}, Rule: apitest.Rule(100)}}
 	})
 	p := e.Register()
 	const ip = "192.0.2.1"

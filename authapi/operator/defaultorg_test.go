@@ -80,7 +80,7 @@ func TestDefaultOrg_TakesAnyFirstChange(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			e := apitest.StartAccounts(t, func(c *authapi.Config) {
 				c.Limit.Plans = map[string]limiter.Rule{"pro": apitest.Rule(1e6)}
-				c.Limit.Policies = []authapi.Policy{apitest.Balance("credits", policy.ByOwner)}
+				c.Limit.Policies = []policy.Policy{apitest.Balance("credits", policy.ByOwner)}
 			})
 			if err := change(e); err != nil {
 				t.Fatal(err)

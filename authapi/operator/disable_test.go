@@ -6,7 +6,6 @@ import (
 	"slices"
 	"testing"
 
-	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/operator"
 	"sluice/raftfsm/state"
@@ -111,7 +110,7 @@ func TestImport_KeepsTheChoiceAboutSellerKeys(t *testing.T) {
 	wantRefused(t, e.Import(with(with(grace, left), object{"keep_seller_keys": false})), "differs", "keep_seller_keys")
 
 	var export bytes.Buffer
-	if err := authapi.WriteExport(&export, clusterExport{c: e.Cluster}); err != nil {
+	if err := operator.WriteExport(&export, clusterExport{c: e.Cluster}); err != nil {
 		t.Fatal(err)
 	}
 	other := apitest.StartAccounts(t, nil)

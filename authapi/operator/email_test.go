@@ -37,7 +37,7 @@ func TestImport_VerifiesOnlyTheAccountsThatItCreates(t *testing.T) {
 	}
 
 	var export bytes.Buffer
-	if err := authapi.WriteExport(&export, clusterExport{c: e.Cluster}); err != nil {
+	if err := operator.WriteExport(&export, clusterExport{c: e.Cluster}); err != nil {
 		t.Fatal(err)
 	}
 	other := apitest.StartAccounts(t, nil)

@@ -15,9 +15,9 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 
-	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest"
+	"sluice/authapi/operator"
 	"sluice/raftfsm/state"
 )
 
@@ -177,7 +177,7 @@ func TestImport_WholeExport(t *testing.T) {
 	revoked := from.CreateKey(bob.Token, bob.Org, "*")
 	from.Want(from.Send("DELETE", "/api/v1/api-keys/"+revoked["id"].(string), bob.Token, nil), 204, "")
 	var export bytes.Buffer
-	if err := authapi.WriteExport(&export, clusterExport{from.Cluster, []string{revoked["id"].(string)}}); err != nil {
+	if err := operator.WriteExport(&export, clusterExport{from.Cluster, []string{revoked["id"].(string)}}); err != nil {
 		t.Fatal(err)
 	}
 	var plain, hashed []any
@@ -211,7 +211,7 @@ func TestImport_WholeExport(t *testing.T) {
 // TestImport_CutOff: the report of an import whose caller has gone tells of every user that was added.
 func TestImport_CutOff(t *testing.T) {
 	t.Parallel()
-	for name, outcome := range map[string]error{"answered": nil, "answer lost": authapi.ErrUnknown} {
+	for name, outcome := range map[string]error{"answered": nil, "answer lost": state.ErrUnknown} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			e := apitest.StartAccounts(t, nil)
@@ -254,7 +254,7 @@ func TestKeyFields_ExportAndImport(t *testing.T) {
 	e.KeyWith(p.Token, p.Org, fields)
 	e.Want(e.Send("PATCH", apitest.OrganizationsPath+p.Org, p.Token, object{"metadata": object{"crm": "7"}}), 200, "")
 	var out bytes.Buffer
-	if err := authapi.WriteExport(&out, clusterExport{c: e.Cluster}); err != nil {
+	if err := operator.WriteExport(&out, clusterExport{c: e.Cluster}); err != nil {
 		t.Fatal(err)
 	}
 	lines := strings.Split(strings.TrimSpace(out.String()), "\n")

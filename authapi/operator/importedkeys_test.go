@@ -16,6 +16,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/authapi/policy/route"
 	"sluice/raftfsm/state"
 )
 
@@ -84,7 +85,7 @@ func TestImportedKey_AllPathsAgree(t *testing.T) {
 	for _, setup := range []string{"cache", "no cache", "issuer"} {
 		e := apitest.StartAccounts(t, func(cfg *authapi.Config) {
 			cfg.Auth.KeyPrefix, cfg.Auth.ImportedKeyPrefixes, cfg.Auth.NoCredentialCache = "acme", []string{"old_"}, setup == "no cache"
-			cfg.Routes = []authapi.Route{{PathPrefix: "/app", Upstream: app.URL, Rules: []authapi.RouteRule{{Methods: []string{"*"}}}}}
+			cfg.Routes = []route.Route{{PathPrefix: "/app", Upstream: app.URL, Rules: []route.RouteRule{{Methods: []string{"*"}}}}}
 			if setup == "issuer" {
 				apitest.TrustIssuer(cfg, issuer)
 			}

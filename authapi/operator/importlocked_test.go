@@ -22,7 +22,7 @@ func personalKeyLine(owner string) apitest.Object {
 	return apitest.Object{"type": "api_key", "name": "old", "owner": owner, "key": "old_7c1f0b9e4a2d48e6b35a90d1c8f27e64" + owner}
 }
 
-func wantOutcome(t *testing.T, r authapi.ImportReport, want string) {
+func wantOutcome(t *testing.T, r operator.ImportReport, want string) {
 	t.Helper()
 	if got := fmt.Sprintf("%d users, %d keys, %d exist, %d updated, %d failed", r.Users, r.Keys, r.Exist, r.Updated, r.Failed); got != want {
 		t.Errorf("got %s, want %s; errors: %v", got, want, r.Errors)
@@ -106,7 +106,7 @@ func TestImport_TakesAnExportWithLostAddresses(t *testing.T) {
 	first, second := e.Register(), e.Register()
 	e.Import(apitest.Object{"type": "user", "email": first.Email}, apitest.Object{"type": "user", "email": second.Email})
 	var export bytes.Buffer
-	if err := authapi.WriteExport(&export, clusterExport{c: e.Cluster}); err != nil {
+	if err := operator.WriteExport(&export, clusterExport{c: e.Cluster}); err != nil {
 		t.Fatal(err)
 	}
 	var lines []any

@@ -20,7 +20,7 @@ func TestImport_OwnersAndKeys(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
 		c.Limit.Plans = map[string]limiter.Rule{"pro": apitest.Rule(1e6)}
-		c.Limit.Policies = []authapi.Policy{apitest.PolicyBy("month", apitest.Monthly(9), policy.ByOwner), apitest.PolicyBy("all", apitest.Monthly(99), policy.ByOrganization)}
+		c.Limit.Policies = []policy.Policy{apitest.PolicyBy("month", apitest.Monthly(9), policy.ByOwner), apitest.PolicyBy("all", apitest.Monthly(99), policy.ByOrganization)}
 	})
 	org := web.NewID(web.IDOrganization, apitest.Epoch)
 	line := func(kind, id string, fields object) object {

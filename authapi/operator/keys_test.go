@@ -9,12 +9,13 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/operator"
+	"sluice/authapi/web"
 )
 
 // collect reads a whole list, two at a time.
-func collect[T any](t *testing.T, list func(query func(string) string) (authapi.OperatorPage[T], error), filter map[string]string) []T {
+func collect[T any](t *testing.T, list func(query func(string) string) (operator.Page[T], error), filter map[string]string) []T {
 	t.Helper()
 	query := map[string]string{"limit": "2"}
 	for name, value := range filter {
@@ -38,7 +39,7 @@ func collect[T any](t *testing.T, list func(query func(string) string) (authapi.
 
 func wantCode(t *testing.T, err error, code string) {
 	t.Helper()
-	var p *authapi.Problem
+	var p *web.Problem
 	if !errors.As(err, &p) || p.Code != code {
 		t.Errorf("error %v, want %s", err, code)
 	}

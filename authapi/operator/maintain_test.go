@@ -35,7 +35,7 @@ func TestMaintain_WithAWrongClock(t *testing.T) {
 		t.Errorf("maintenance by a wrong clock made %d log entries, %d of them prunes", e.Cluster.Index()-before, len(e.Cluster.Prunes())-prunes)
 	}
 	// An operator rotates just then.
-	if _, err := e.Server.RotateSigningKey(t.Context(), authapi.Operator{}); err != nil {
+	if _, err := e.Server.RotateSigningKey(t.Context(), operator.Operator{}); err != nil {
 		t.Fatal(err)
 	}
 	e.Clock.Advance(-100 * 24 * time.Hour)
@@ -48,7 +48,7 @@ func TestMaintain_WithAWrongClock(t *testing.T) {
 		t.Errorf("a key that signs in 100 days was not replaced: %+v", keys)
 	}
 	// Nor does it stand in an operator's way.
-	if _, err := e.Server.RotateSigningKey(t.Context(), authapi.Operator{}); err != nil {
+	if _, err := e.Server.RotateSigningKey(t.Context(), operator.Operator{}); err != nil {
 		t.Errorf("RotateSigningKey: %v", err)
 	}
 	e.Login(p)
@@ -60,7 +60,7 @@ func TestMaintain_WithAWrongClock(t *testing.T) {
 // TestMaintain_NewDefaultAlgorithm takes a cluster of an older version, which signs with HS256, through an upgrade.
 func TestMaintain_NewDefaultAlgorithm(t *testing.T) {
 	t.Parallel()
-	var sealer authapi.Sealer
+	var sealer credential.Sealer
 	e := apitest.StartAccounts(t, func(cfg *authapi.Config) { sealer, cfg.PublicURL = cfg.Sealer, apitest.PublicURL })
 	e.Cluster.SetLevel(2)
 	hs, err := credential.GenerateSigningKey(sealer, "HS256", e.Clock.Now(), e.Clock.Now())
@@ -82,7 +82,7 @@ func TestMaintain_NewDefaultAlgorithm(t *testing.T) {
 	}
 	rotate := func() {
 		t.Helper()
-		if _, err := e.Server.RotateSigningKey(t.Context(), authapi.Operator{}); err != nil {
+		if _, err := e.Server.RotateSigningKey(t.Context(), operator.Operator{}); err != nil {
 			t.Fatal(err)
 		}
 		e.Clock.Advance(operator.KeyLead)

@@ -10,13 +10,14 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/operator"
+	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
 
 // problemCode is the code of a *Problem, "" for any other error and for none.
 func problemCode(err error) string {
-	var p *authapi.Problem
+	var p *web.Problem
 	if errors.As(err, &p) {
 		return p.Code
 	}
@@ -203,7 +204,7 @@ func TestOperator_SetsPlans(t *testing.T) {
 		t.Errorf("plan = %v", got)
 	}
 	e.Want(e.Send("PATCH", "/api/v1/organizations/"+p.Org, p.Token, object{"plan": "gold"}), 403, "forbidden")
-	var wrong *authapi.Problem
+	var wrong *web.Problem
 	if _, err := e.Server.SetPlan(t.Context(), apitest.Operator, p.Org, "golld"); !errors.As(err, &wrong) || len(wrong.Errors) != 1 || !strings.Contains(wrong.Errors[0].Detail, "gold") {
 		t.Errorf("a plan that is not there: %+v, want those that are", wrong)
 	}

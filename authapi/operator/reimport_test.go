@@ -7,8 +7,9 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 
-	"sluice/authapi"
+	"sluice/authapi/account"
 	"sluice/authapi/apitest"
+	"sluice/authapi/operator"
 	"sluice/raftfsm/state"
 )
 
@@ -21,7 +22,7 @@ func with(line, fields object) object {
 }
 
 // wantRefused checks that an import has refused one line, and has named this field.
-func wantRefused(t *testing.T, r authapi.ImportReport, code, field string) {
+func wantRefused(t *testing.T, r operator.ImportReport, code, field string) {
 	t.Helper()
 	if r.Failed != 1 || r.Exist != 0 || r.Errors[0].Code != code || !strings.HasPrefix(r.Errors[0].Detail, field+":") {
 		t.Errorf("%+v, want %s for %s", r, code, field)
@@ -149,7 +150,7 @@ func TestImport_CustomersKeysAreTheOperators(t *testing.T) {
 	if got := e.OperatorEvents("api_key.imported")[0].IP; got != apitest.Operator.Address {
 		t.Errorf("the event has the address %q", got)
 	}
-	if _, err := e.Server.ResetPassword(t.Context(), apitest.Operator, p.Name, authapi.Cleanup{APIKeys: true}); err != nil {
+	if _, err := e.Server.ResetPassword(t.Context(), apitest.Operator, p.Name, account.Cleanup{APIKeys: true}); err != nil {
 		t.Fatal(err)
 	}
 	e.WantKeys("the customer's", 200, customers)

@@ -10,6 +10,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest"
+	"sluice/authapi/operator"
 	"sluice/raftfsm/state"
 )
 
@@ -32,7 +33,7 @@ func TestReseal(t *testing.T) {
 	e, sealer, p := underway(t, 200)
 	first := e.Send("POST", "/api/v1/api-keys", p.Token, object{"name": "key 0", "organization_id": p.Org, "scopes": []string{"events:read"}}, "Idempotency-Key", "once-0")
 	seal := sealer.AddKey()
-	maintain := func() authapi.Resealing {
+	maintain := func() operator.Resealing {
 		t.Helper()
 		if err := e.Server.Maintain(t.Context()); err != nil {
 			t.Fatal(err)
@@ -46,7 +47,7 @@ func TestReseal(t *testing.T) {
 	if r, ok := e.Server.Resealing(); !ok || !r.Done {
 		t.Errorf("with one key: %+v", r)
 	}
-	if err := e.Server.RotateSecretsKey(t.Context(), authapi.Operator{Address: "127.0.0.1"}, "k2", seal); err != nil {
+	if err := e.Server.RotateSecretsKey(t.Context(), operator.Operator{Address: "127.0.0.1"}, "k2", seal); err != nil {
 		t.Fatal(err)
 	}
 	if r, ok := e.Server.Resealing(); ok {
@@ -68,7 +69,7 @@ func TestReseal(t *testing.T) {
 			t.Errorf("done before what was under way can have come: %+v", r)
 		}
 	}
-	var r authapi.Resealing
+	var r operator.Resealing
 	for range 2 {
 		e.Clock.Advance(31 * time.Second)
 		r = maintain()
@@ -110,7 +111,7 @@ func TestReseal_AnotherLeaderGoesOn(t *testing.T) {
 	t.Parallel()
 	e, sealer, _ := underway(t, 300)
 	seal := sealer.AddKey()
-	if err := e.Server.RotateSecretsKey(t.Context(), authapi.Operator{}, "k2", seal); err != nil {
+	if err := e.Server.RotateSecretsKey(t.Context(), operator.Operator{}, "k2", seal); err != nil {
 		t.Fatal(err)
 	}
 	lost, batches := errors.New("lost the leadership"), 0
@@ -138,7 +139,7 @@ func TestReseal_AnotherLeaderGoesOn(t *testing.T) {
 	}
 	defer srv.Shutdown(t.Context())
 	e.Cluster.SetOnPropose(nil)
-	var r authapi.Resealing
+	var r operator.Resealing
 	for i := 0; !r.Done; i++ {
 		if i > 1000 {
 			t.Fatalf("never done: %+v", r)
@@ -163,11 +164,11 @@ func TestReseal_KeyDroppedTooEarly(t *testing.T) {
 	t.Parallel()
 	e, sealer, _ := underway(t, 3)
 	seal := sealer.AddKey()
-	if err := e.Server.RotateSecretsKey(t.Context(), authapi.Operator{}, "k2", seal); err != nil {
+	if err := e.Server.RotateSecretsKey(t.Context(), operator.Operator{}, "k2", seal); err != nil {
 		t.Fatal(err)
 	}
 	sealer.DropKeys()
-	if err := e.Server.CheckSecrets(); !errors.Is(err, authapi.ErrSecretsKey) || !strings.Contains(err.Error(), "signing key") {
+	if err := e.Server.CheckSecrets(); !errors.Is(err, state.ErrSecretsKey) || !strings.Contains(err.Error(), "signing key") {
 		t.Errorf("CheckSecrets: %v", err)
 	}
 	sealer.AddKey()
@@ -192,17 +193,17 @@ func TestReseal_GossipKeyring(t *testing.T) {
 	}
 	var keys []state.GossipKey
 	for _, id := range []string{"one", "two"} {
-		sealed, err := sealer.Seal(authapi.GossipKeyPurpose(id), []byte("key "+id))
+		sealed, err := sealer.Seal(state.GossipKeyPurpose(id), []byte("key "+id))
 		if err != nil {
 			t.Fatal(err)
 		}
 		keys = append(keys, state.GossipKey{ID: id, Sealed: sealed})
 	}
 	put(1, keys...)
-	if err := e.Server.RotateSecretsKey(t.Context(), authapi.Operator{}, "k2", sealer.AddKey()); err != nil {
+	if err := e.Server.RotateSecretsKey(t.Context(), operator.Operator{}, "k2", sealer.AddKey()); err != nil {
 		t.Fatal(err)
 	}
-	maintain := func() (r authapi.Resealing) {
+	maintain := func() (r operator.Resealing) {
 		t.Helper()
 		for range 4 {
 			if err := e.Server.Maintain(t.Context()); err != nil {
@@ -236,13 +237,13 @@ func TestReseal_GossipKeyring(t *testing.T) {
 		t.Fatalf("keyring: %+v, %v", ring, err)
 	}
 	for _, key := range ring.Keys {
-		if text, err := sealer.Open(authapi.GossipKeyPurpose(key.ID), key.Sealed); err != nil || string(text) != "key "+key.ID {
+		if text, err := sealer.Open(state.GossipKeyPurpose(key.ID), key.Sealed); err != nil || string(text) != "key "+key.ID {
 			t.Errorf("key %s: %q, %v", key.ID, text, err)
 		}
 	}
 	// What nobody opens any more is told of.
 	put(3, keys...)
-	if err := e.Server.CheckSecrets(); !errors.Is(err, authapi.ErrSecretsKey) || !strings.Contains(err.Error(), "key of gossip two") {
+	if err := e.Server.CheckSecrets(); !errors.Is(err, state.ErrSecretsKey) || !strings.Contains(err.Error(), "key of gossip two") {
 		t.Errorf("CheckSecrets: %v", err)
 	}
 	e.Clock.Advance(2 * time.Hour)

@@ -139,10 +139,10 @@ func TestMaintain(t *testing.T) {
 	}
 
 	// By command. One that does not sign yet is replaced.
-	if _, err := e.Server.RotateSigningKey(t.Context(), authapi.Operator{}); err != nil {
+	if _, err := e.Server.RotateSigningKey(t.Context(), operator.Operator{}); err != nil {
 		t.Fatalf("RotateSigningKey: %v", err)
 	}
-	if _, err := e.Server.RotateSigningKey(t.Context(), authapi.Operator{}); err != nil {
+	if _, err := e.Server.RotateSigningKey(t.Context(), operator.Operator{}); err != nil {
 		t.Errorf("a second rotation at once: %v", err)
 	}
 	if keys, _ := e.Cluster.SigningKeys(); len(keys) != 2 {
@@ -151,12 +151,12 @@ func TestMaintain(t *testing.T) {
 	// Not while four keys verify.
 	for range 2 {
 		e.Clock.Advance(2 * operator.KeyLead)
-		if _, err := e.Server.RotateSigningKey(t.Context(), authapi.Operator{}); err != nil {
+		if _, err := e.Server.RotateSigningKey(t.Context(), operator.Operator{}); err != nil {
 			t.Fatalf("RotateSigningKey: %v", err)
 		}
 	}
 	e.Clock.Advance(2 * operator.KeyLead)
-	if _, err := e.Server.RotateSigningKey(t.Context(), authapi.Operator{}); problemCode(err) != "conflict" {
+	if _, err := e.Server.RotateSigningKey(t.Context(), operator.Operator{}); problemCode(err) != "conflict" {
 		t.Errorf("a fifth key: %v", err)
 	}
 }
@@ -187,7 +187,7 @@ func TestCheckSecrets_AnotherKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer srv.Shutdown(t.Context())
-	if err := srv.CheckSecrets(); !errors.Is(err, authapi.ErrSecretsKey) {
+	if err := srv.CheckSecrets(); !errors.Is(err, state.ErrSecretsKey) {
 		t.Errorf("CheckSecrets = %v, want ErrSecretsKey", err)
 	}
 }

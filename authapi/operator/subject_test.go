@@ -14,6 +14,9 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/cluster"
+	"sluice/authapi/operator"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -23,18 +26,18 @@ func subjectEdge(t *testing.T) *apitest.API {
 	e := apitest.Start(t, func(c *authapi.Config) {
 		apitest.TrustLoopback(c)
 		c.Limit.Plans = map[string]limiter.Rule{"gold": apitest.Window(77, 60)}
-		c.Routes = []authapi.Route{
-			{Name: "a", PathPrefix: "/a", Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true, Cost: 1}}},
-			{Name: "b", PathPrefix: "/b", Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true, Cost: 1}}},
+		c.Routes = []route.Route{
+			{Name: "a", PathPrefix: "/a", Rules: []route.RouteRule{{Methods: []string{"*"}, Anonymous: true, Cost: 1}}},
+			{Name: "b", PathPrefix: "/b", Rules: []route.RouteRule{{Methods: []string{"*"}, Anonymous: true, Cost: 1}}},
 		}
-		c.Limit.Policies = []authapi.Policy{
-			{Name: "key-day", By: []authapi.Dimension{authapi.ByKey}, Rule: apitest.Window(11, 86_400)},
-			{Name: "org", By: []authapi.Dimension{authapi.ByOrganization}, Rule: apitest.Window(12, 60)},
-			{Name: "org-route", By: []authapi.Dimension{authapi.ByOrganization, authapi.ByRoute}, Rule: apitest.Window(13, 60), Routes: []string{"b"}},
-			{Name: "key-address", By: []authapi.Dimension{authapi.ByKey, authapi.ByAddress}, Rule: apitest.Window(14, 60)},
-			{Name: "address-day", By: []authapi.Dimension{authapi.ByAddress}, Rule: apitest.Window(15, 86_400), Layers: []string{"api_key"}},
-			{Name: "user-shadow", By: []authapi.Dimension{authapi.ByUser}, Rule: apitest.Window(16, 60), Shadow: true},
-			{Name: "gold-only", By: []authapi.Dimension{authapi.ByKey}, Rule: apitest.Window(17, 60), Plans: []string{"gold"}},
+		c.Limit.Policies = []policy.Policy{
+			{Name: "key-day", By: []policy.Dimension{policy.ByKey}, Rule: apitest.Window(11, 86_400)},
+			{Name: "org", By: []policy.Dimension{policy.ByOrganization}, Rule: apitest.Window(12, 60)},
+			{Name: "org-route", By: []policy.Dimension{policy.ByOrganization, policy.ByRoute}, Rule: apitest.Window(13, 60), Routes: []string{"b"}},
+			{Name: "key-address", By: []policy.Dimension{policy.ByKey, policy.ByAddress}, Rule: apitest.Window(14, 60)},
+			{Name: "address-day", By: []policy.Dimension{policy.ByAddress}, Rule: apitest.Window(15, 86_400), Layers: []string{"api_key"}},
+			{Name: "user-shadow", By: []policy.Dimension{policy.ByUser}, Rule: apitest.Window(16, 60), Shadow: true},
+			{Name: "gold-only", By: []policy.Dimension{policy.ByKey}, Rule: apitest.Window(17, 60), Plans: []string{"gold"}},
 		}
 	})
 	e.PutOrganization("org_1", "")
@@ -43,7 +46,7 @@ func subjectEdge(t *testing.T) *apitest.API {
 }
 
 // used lists what the subject's buckets have counted: "policy@route=units", those with nothing left out.
-func used(e *apitest.API, s authapi.Subject) (out []string) {
+func used(e *apitest.API, s policy.Subject) (out []string) {
 	for _, b := range s.Buckets {
 		v := e.Limiter().Peek(limiter.Charge{Bucket: b.Bucket, Quota: b.Quota, Rule: b.Rule, Cost: 1})
 		if used := b.Rule.Limit - v.Remaining; used > 0 {
@@ -113,7 +116,7 @@ func TestSubject_Users(t *testing.T) {
 	if err != nil || s.Kind != "user" || s.OrganizationID != "org_1" || s.Buckets[0].Policy != "user" || s.Buckets[0].Source != "" {
 		t.Fatalf("%+v, %v", s, err)
 	}
-	shadow := slices.IndexFunc(s.Buckets, func(b authapi.SubjectBucket) bool { return b.Policy == "user-shadow" })
+	shadow := slices.IndexFunc(s.Buckets, func(b policy.SubjectBucket) bool { return b.Policy == "user-shadow" })
 	if shadow < 0 || !s.Buckets[shadow].Shadow {
 		t.Errorf("the shadow policy is not told: %+v", s.Buckets)
 	}
@@ -131,7 +134,7 @@ func TestSubject_Users(t *testing.T) {
 func TestSubject_Keys(t *testing.T) {
 	t.Parallel()
 	e := subjectEdge(t)
-	own := limiter.Rule{Limit: 5, Window: 7, Algorithm: authapi.DefaultLimits().APIKey.Algorithm}
+	own := limiter.Rule{Limit: 5, Window: 7, Algorithm: policy.DefaultLimits().APIKey.Algorithm}
 	for name, test := range map[string]struct {
 		change func(*state.APIKey)
 		source string
@@ -139,17 +142,17 @@ func TestSubject_Keys(t *testing.T) {
 		note   string
 		golden bool
 	}{
-		"layer":   {nil, "", authapi.DefaultLimits().APIKey, "", false},
+		"layer":   {nil, "", policy.DefaultLimits().APIKey, "", false},
 		"plan":    {func(k *state.APIKey) { k.OrganizationID = "org_gold" }, "plan gold", apitest.Window(77, 60), "", true},
 		"own":     {func(k *state.APIKey) { k.RateLimit, k.RateWindow = 5, 7 }, "the key's own limit", own, "", false},
-		"revoked": {func(k *state.APIKey) { k.RevokedAt = 9 }, "", authapi.DefaultLimits().APIKey, "revoked", false},
-		"expired": {func(k *state.APIKey) { k.ExpiresAt = 9 }, "", authapi.DefaultLimits().APIKey, "expired", false},
+		"revoked": {func(k *state.APIKey) { k.RevokedAt = 9 }, "", policy.DefaultLimits().APIKey, "revoked", false},
+		"expired": {func(k *state.APIKey) { k.ExpiresAt = 9 }, "", policy.DefaultLimits().APIKey, "expired", false},
 	} {
 		s, err := e.Server.SubjectByKey(sha256.Sum256([]byte(e.PutKey(test.change))))
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		golden := slices.ContainsFunc(s.Buckets, func(b authapi.SubjectBucket) bool { return b.Policy == "gold-only" })
+		golden := slices.ContainsFunc(s.Buckets, func(b policy.SubjectBucket) bool { return b.Policy == "gold-only" })
 		if b := s.Buckets[0]; b.Policy != "api_key" || b.Source != test.source || b.Rule != test.rule || golden != test.golden {
 			t.Errorf("%s: %+v", name, s)
 		}
@@ -163,15 +166,15 @@ func TestSubject_Refuses(t *testing.T) {
 	t.Parallel()
 	e := subjectEdge(t)
 	for text, want := range map[string]error{
-		"": authapi.ErrSubject, "nonsense": authapi.ErrSubject, "ses_1": authapi.ErrSubject, "192.0.2.1.": authapi.ErrSubject,
-		"192.0.2.0/24": authapi.ErrSubject, "2001:db8::/48": authapi.ErrSubject, "fe80::1%eth0": authapi.ErrSubject,
-		"KEY_1": authapi.ErrSubject, "key_none": authapi.ErrNoSubject, "usr_none": authapi.ErrNoSubject, "org_none": authapi.ErrNoSubject,
+		"": operator.ErrSubject, "nonsense": operator.ErrSubject, "ses_1": operator.ErrSubject, "192.0.2.1.": operator.ErrSubject,
+		"192.0.2.0/24": operator.ErrSubject, "2001:db8::/48": operator.ErrSubject, "fe80::1%eth0": operator.ErrSubject,
+		"KEY_1": operator.ErrSubject, "key_none": operator.ErrNoSubject, "usr_none": operator.ErrNoSubject, "org_none": operator.ErrNoSubject,
 	} {
 		if s, err := e.Server.Subject(text); !errors.Is(err, want) {
 			t.Errorf("%q: %+v, %v; want %v", text, s, err, want)
 		}
 	}
-	if _, err := e.Server.SubjectByKey([32]byte{1}); !errors.Is(err, authapi.ErrNoSubject) {
+	if _, err := e.Server.SubjectByKey([32]byte{1}); !errors.Is(err, operator.ErrNoSubject) {
 		t.Errorf("an unknown hash: %v", err)
 	}
 }
@@ -186,9 +189,9 @@ func TestResetLimits_CommandsAndAudit(t *testing.T) {
 		}
 		return true, nil
 	})
-	s := authapi.Subject{Kind: "api_key", ID: "key_1", OrganizationID: "org_1"}
+	s := policy.Subject{Kind: "api_key", ID: "key_1", OrganizationID: "org_1"}
 	for i := range 70 {
-		s.Buckets = append(s.Buckets, authapi.SubjectBucket{Policy: []string{"api_key", "day"}[i%2], Bucket: limiter.BucketID{byte(i + 1)}, Rule: apitest.Window(5, 60)})
+		s.Buckets = append(s.Buckets, policy.SubjectBucket{Policy: []string{"api_key", "day"}[i%2], Bucket: limiter.BucketID{byte(i + 1)}, Rule: apitest.Window(5, 60)})
 	}
 	if err := e.Server.ResetLimits(context.Background(), s); err != nil {
 		t.Fatal(err)
@@ -218,8 +221,8 @@ func TestResetLimits_CommandsAndAudit(t *testing.T) {
 			}
 		}
 	}
-	e.Cluster.SetUnavailable(authapi.ErrUnavailable)
-	if err := e.Server.ResetLimits(context.Background(), s); !errors.Is(err, authapi.ErrUnavailable) {
+	e.Cluster.SetUnavailable(state.ErrUnavailable)
+	if err := e.Server.ResetLimits(context.Background(), s); !errors.Is(err, state.ErrUnavailable) {
 		t.Errorf("without a leader: %v", err)
 	}
 }
@@ -227,11 +230,11 @@ func TestResetLimits_CommandsAndAudit(t *testing.T) {
 func TestResetLimits_FailsWhileRoomIsBeingMade(t *testing.T) {
 	t.Parallel()
 	e := subjectEdge(t)
-	var buckets []authapi.SubjectBucket
+	var buckets []policy.SubjectBucket
 	for i := range 4097 {
-		buckets = append(buckets, authapi.SubjectBucket{Policy: "api_key", Bucket: limiter.BucketID{1, byte(i), byte(i >> 8)}, Rule: apitest.Window(5, 60)})
+		buckets = append(buckets, policy.SubjectBucket{Policy: "api_key", Bucket: limiter.BucketID{1, byte(i), byte(i >> 8)}, Rule: apitest.Window(5, 60)})
 	}
-	s := authapi.Subject{Kind: "api_key", ID: "key_1", Buckets: buckets[1:]}
+	s := policy.Subject{Kind: "api_key", ID: "key_1", Buckets: buckets[1:]}
 	if err := e.Server.ResetLimits(t.Context(), s); err != nil {
 		t.Fatal(err)
 	}

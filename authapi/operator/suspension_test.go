@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/operator"
 	"sluice/raftfsm/state"
@@ -25,7 +24,7 @@ func TestSuspension_OutlastsAnImport(t *testing.T) {
 	}
 
 	var export, exportWithHash, backup bytes.Buffer
-	if err := authapi.WriteExport(&export, clusterExport{c: from.Cluster}); err != nil {
+	if err := operator.WriteExport(&export, clusterExport{c: from.Cluster}); err != nil {
 		t.Fatal(err)
 	}
 	for text := range strings.Lines(export.String()) {

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/operator"
 )
 
 // TestAudit_OperatorsNotes reads the same events in every way, before and after their organization becomes a seller.
@@ -14,7 +14,7 @@ func TestAudit_OperatorsNotes(t *testing.T) {
 	t.Parallel()
 	const note = "suspected fraud"
 	e, ctx := apitest.StartAccounts(t, nil), t.Context()
-	p, by := e.Register(), authapi.Operator{Name: "olga", Address: "10.0.0.9", UserAgent: "sluice/1"}
+	p, by := e.Register(), operator.Operator{Name: "olga", Address: "10.0.0.9", UserAgent: "sluice/1"}
 	must := func(_ any, err error) {
 		t.Helper()
 		if err != nil {

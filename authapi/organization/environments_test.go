@@ -11,6 +11,8 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 )
 
 // keyIn creates a key of an environment. more holds further fields of the request.
@@ -28,7 +30,7 @@ func keyIn(e *apitest.API, p apitest.Person, environment string, more object, sc
 func TestEnvironment_Header(t *testing.T) {
 	t.Parallel()
 	seen := make(chan http.Header, 1)
-	e := apitest.StartGateway(t, func(_ http.ResponseWriter, r *http.Request) { seen <- r.Header.Clone() }, func(c *authapi.Config, _ *authapi.Route) {
+	e := apitest.StartGateway(t, func(_ http.ResponseWriter, r *http.Request) { seen <- r.Header.Clone() }, func(c *authapi.Config, _ *route.Route) {
 		c.Auth.Argon2 = apitest.CheapArgon2
 		apitest.TrustLoopback(c)
 	})
@@ -257,12 +259,12 @@ func TestEnvironment_Usage(t *testing.T) {
 func TestEnvironment_Policies(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartMetered(t, func(c *authapi.Config) {
-		byOwner := []authapi.Dimension{authapi.ByOwner}
-		c.Limit.Policies = []authapi.Policy{
+		byOwner := []policy.Dimension{policy.ByOwner}
+		c.Limit.Policies = []policy.Policy{
 			{Name: "both", By: byOwner, Rule: apitest.Rule(50)},
 			{Name: "sold", By: byOwner, Rule: apitest.Rule(3), Environments: []string{"live"}},
 			{Name: "trial", By: byOwner, Rule: apitest.Rule(2), Environments: []string{"test"}},
-			{Name: "team", By: []authapi.Dimension{authapi.ByOrganization}, Rule: apitest.Rule(900), Environments: []string{"live"}},
+			{Name: "team", By: []policy.Dimension{policy.ByOrganization}, Rule: apitest.Rule(900), Environments: []string{"live"}},
 		}
 	})
 	owned := object{"owner": "cus_1"}
@@ -295,7 +297,7 @@ func TestEnvironment_Rules(t *testing.T) {
 	t.Parallel()
 	e := newTwoEnvironments(t, func(c *authapi.Config) {
 		for path, environments := range map[string][]string{"/": nil, "/pay": {"live"}, "/sandbox": {"test"}} {
-			c.Routes = append(c.Routes, authapi.Route{PathPrefix: path, Rules: []authapi.RouteRule{{Methods: []string{"*"}, Environments: environments}}})
+			c.Routes = append(c.Routes, route.Route{PathPrefix: path, Rules: []route.RouteRule{{Methods: []string{"*"}, Environments: environments}}})
 		}
 	})
 	callers := []string{apitest.SecretOf(e.live), e.Ada.Token, apitest.SecretOf(e.test), e.KeyToken(e.test, "")}

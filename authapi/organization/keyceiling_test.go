@@ -11,18 +11,21 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/operator"
+	"sluice/authapi/organization"
+	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
 
 // newCeilings returns a server whose keys have 5 requests a minute, or 3 on the plan "free", and an owner of org_1.
-func newCeilings(t *testing.T, plan string, exempt authapi.KeyCeiling) (*apitest.API, apitest.Person) {
+func newCeilings(t *testing.T, plan string, exempt policy.KeyCeiling) (*apitest.API, apitest.Person) {
 	t.Helper()
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
 		apitest.UseLog(t, c)
 		c.Limit.APIKey, c.Limit.KeyCeiling = apitest.Rule(5), exempt
 		c.Limit.Plans = map[string]limiter.Rule{"free": apitest.Rule(3), "fixed": {Limit: 4, Window: 60, Algorithm: limiter.FixedWindow}}
-		c.Limit.Policies = apitest.ManyPolicies(authapi.MaxCharges - 1) // the ceiling needs room besides these
+		c.Limit.Policies = apitest.ManyPolicies(policy.MaxCharges - 1) // the ceiling needs room besides these
 		for i := range c.Limit.Policies {
 			c.Limit.Policies[i].Rule = apitest.Rule(1e6)
 		}
@@ -74,7 +77,7 @@ func TestKeyCeiling(t *testing.T) {
 		{"fixed", "", 1e6, 60, 4}, {"", "", 1e6, 60, 5}, {"removed", "", 1e6, 1, 5},
 		{"", "live", 9, 60, 9}, {"", "test", 9, 60, 5}, {"free", "live", 9, 60, 3}, {"free", "org_1", 9, 60, 9}, {"free", "org_2", 9, 60, 3},
 	} {
-		e, p := newCeilings(t, tt.plan, authapi.KeyCeiling{ExemptEnvironments: []string{tt.exempt}, ExemptOrganizations: []string{tt.exempt}})
+		e, p := newCeilings(t, tt.plan, policy.KeyCeiling{ExemptEnvironments: []string{tt.exempt}, ExemptOrganizations: []string{tt.exempt}})
 		_, key := limitedKey(e, p.Token, tt.limit, tt.window)
 		wantPass(e, fmt.Sprintf("%+v", tt), key, tt.want)
 		for _, n := range e.Server.Decisions() {
@@ -87,7 +90,7 @@ func TestKeyCeiling(t *testing.T) {
 
 func TestKeyCeiling_LaterChanges(t *testing.T) {
 	t.Parallel()
-	e, p := newCeilings(t, "", authapi.KeyCeiling{})
+	e, p := newCeilings(t, "", policy.KeyCeiling{})
 	id, key := limitedKey(e, p.Token, 4, 60)
 	wantPass(e, "below the ceiling", key, 4)
 	e.PutOrganization("org_1", "free")
@@ -96,7 +99,7 @@ func TestKeyCeiling_LaterChanges(t *testing.T) {
 	e.Want(e.Verify("X-API-Key", key), 429, "rate_limit_exceeded") // another window is no fresh start
 
 	setLimit := func(limit, window int64) error {
-		_, err := e.Server.SetKeyLimit(t.Context(), authapi.Operator{}, id, authapi.KeyLimit{Limit: limit, WindowSeconds: window}, "")
+		_, err := e.Server.SetKeyLimit(t.Context(), operator.Operator{}, id, organization.RateLimitBody{Limit: limit, WindowSeconds: window}, "")
 		return err
 	}
 	if setLimit(9, 0) == nil || setLimit(-1, 60) == nil {
@@ -120,7 +123,7 @@ func TestKeyCeiling_LaterChanges(t *testing.T) {
 
 func TestKeyCeiling_Imported(t *testing.T) {
 	t.Parallel()
-	e, _ := newCeilings(t, "free", authapi.KeyCeiling{})
+	e, _ := newCeilings(t, "free", policy.KeyCeiling{})
 	secret, _ := apitest.NewKey()
 	e.Import(object{
 		"type": "api_key", "name": "k", "organization_id": "org_1", "scopes": []string{"*"}, "sha256": fmt.Sprintf("%x", sha256.Sum256([]byte(secret))),
@@ -139,7 +142,7 @@ func TestKeyCeiling_Imported(t *testing.T) {
 
 func TestKeyCeiling_OldKeysKeepTheirLimit(t *testing.T) {
 	t.Parallel()
-	e, p := newCeilings(t, "free", authapi.KeyCeiling{})
+	e, p := newCeilings(t, "free", policy.KeyCeiling{})
 	e.Cluster.SetLevel(2)
 	limitedKey(e, p.Token, 2, 60)
 	id, key := limitedKey(e, p.Token, 9, 60)

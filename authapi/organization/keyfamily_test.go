@@ -6,6 +6,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/cluster"
 )
 
 // Whatever ends a key ends the keys that go back to it: whoever found it may have made others.
@@ -115,6 +116,6 @@ func TestRevokedKey_WhileUpgrading(t *testing.T) {
 }
 
 // oldLevel is the state of a cluster with a member of the version before.
-type oldLevel struct{ authapi.State }
+type oldLevel struct{ cluster.State }
 
 func (oldLevel) Level() uint64 { return 2 }

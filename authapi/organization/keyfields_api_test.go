@@ -10,7 +10,13 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
+	"sluice/authapi/edge"
+	"sluice/authapi/operator"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -75,7 +81,7 @@ func TestKeyFields_Bounds(t *testing.T) {
 
 func TestKeyFields_Filters(t *testing.T) {
 	t.Parallel()
-	for _, change := range []func(*authapi.Config){nil, func(c *authapi.Config) { c.State = struct{ authapi.State }{c.State} }} { // without the index
+	for _, change := range []func(*authapi.Config){nil, func(c *authapi.Config) { c.State = struct{ cluster.State }{c.State} }} { // without the index
 		e := apitest.StartAccounts(t, change)
 		p := e.Register()
 		a := e.KeyWith(p.Token, p.Org, object{"owner": "cus_1", "metadata": object{"url": "a:b"}})
@@ -115,7 +121,7 @@ func TestKeyFields_Switch(t *testing.T) {
 	e.WantKeys("enabled", 200, all...)
 
 	operate := func(enabled bool) {
-		if _, err := e.Server.SetKeyEnabled(t.Context(), authapi.Operator{}, f.Key["id"].(string), enabled, ""); err != nil {
+		if _, err := e.Server.SetKeyEnabled(t.Context(), operator.Operator{}, f.Key["id"].(string), enabled, ""); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -123,7 +129,7 @@ func TestKeyFields_Switch(t *testing.T) {
 	apitest.WantFields(t, e.PatchKey(p.Token, f.Key, object{"enabled": false}), object{"disabled_by": "operator"})
 	e.Want(e.Send("PATCH", apitest.PathOf(f.Key), p.Token, object{"enabled": true}), 403, "forbidden")
 	e.Want(e.Send("DELETE", apitest.PathOf(f.Key)+"?keep_children=true", p.Token, nil), 403, "forbidden")
-	if _, err := e.Server.SetKeyEnabled(t.Context(), authapi.Operator{}, f.Child["id"].(string), true, ""); err == nil {
+	if _, err := e.Server.SetKeyEnabled(t.Context(), operator.Operator{}, f.Child["id"].(string), true, ""); err == nil {
 		t.Error("an operator was told that a key is enabled, although its maker is not")
 	}
 	e.WantKeys("disabled by an operator", 401, all...)
@@ -138,7 +144,7 @@ func TestKeyFields_CloseWebSockets(t *testing.T) {
 		"networks": func(k *state.APIKey) { k.Networks = "192.0.2.0/24" },
 		"owner":    func(k *state.APIKey) { k.Owner = "cus_2" },
 	} {
-		e, _ := apitest.StartSocketGateway(t, func(c *authapi.Config, _ *authapi.Route) { apitest.TrustLoopback(c) })
+		e, _ := apitest.StartSocketGateway(t, func(c *authapi.Config, _ *route.Route) { apitest.TrustLoopback(c) })
 		secret, record := apitest.NewKey("events:read")
 		e.PutOrganization(record.OrganizationID, "")
 		e.Cluster.PutKey(record)
@@ -169,7 +175,7 @@ func TestKeyFields_NetworksAndHeaders(t *testing.T) {
 			t.Errorf("the address has %s left", left)
 		}
 		for _, source := range []netip.Addr{{}, netip.MustParseAddr("192.0.2.1")} {
-			d := authapi.Description{Method: "GET", Host: "a", Path: "/", Source: source, Headers: []authapi.HeaderPair{{Name: "authorization", Value: "Bearer " + secret}}}
+			d := edge.Description{Method: "GET", Host: "a", Path: "/", Source: source, Headers: []web.HeaderPair{{Name: "authorization", Value: "Bearer " + secret}}}
 			if got := e.Server.CheckDescribed(&d); !bytes.Contains(got.Body, []byte("network_not_allowed")) {
 				t.Errorf("described from %v: %s", source, got.Body)
 			}
@@ -188,9 +194,9 @@ func TestKeyFields_NetworksAndHeaders(t *testing.T) {
 
 func TestKeyFields_OwnersShareALimit(t *testing.T) {
 	t.Parallel()
-	for _, by := range [][]authapi.Dimension{{authapi.ByOwner}, {authapi.ByOwner, authapi.ByAddress}} {
+	for _, by := range [][]policy.Dimension{{policy.ByOwner}, {policy.ByOwner, policy.ByAddress}} {
 		e := apitest.StartAccounts(t, func(c *authapi.Config) {
-			c.Limit.Policies = []authapi.Policy{{Name: "customer", By: by, Rule: apitest.Rule(2)}}
+			c.Limit.Policies = []policy.Policy{{Name: "customer", By: by, Rule: apitest.Rule(2)}}
 		})
 		p, q := e.Register(), e.Register()
 		key := func(p apitest.Person, owner any) object { return e.KeyWith(p.Token, p.Org, object{"owner": owner}) }
@@ -294,7 +300,7 @@ func TestKeyFields_Organizations(t *testing.T) {
 	apitest.WantFields(t, e.Send("GET", at, q.Token, nil).Object(t), object{"role": "owner", "metadata": body["metadata"]})
 	e.Want(e.Send("PATCH", at, q.Token, object{"metadata": nil}), 200, "")
 	apitest.WantFields(t, e.Send("GET", at, q.Token, nil).Object(t), object{"name": "New", "metadata": object{}})
-	if _, err := e.Server.SetUserDisabled(t.Context(), authapi.Operator{}, q.ID, true, ""); err != nil {
+	if _, err := e.Server.SetUserDisabled(t.Context(), operator.Operator{}, q.ID, true, ""); err != nil {
 		t.Fatal(err)
 	}
 	e.Want(e.Send("POST", path, apitest.SecretOf(key), body), 404, "not_found")
@@ -318,7 +324,7 @@ func TestKeyFields_WhileUpgrading(t *testing.T) {
 	e.Want(e.Send("POST", "/api/v1/organizations", apitest.SecretOf(old), object{"name": "n", "owner_id": p.ID}), 409, "conflict")
 	e.Want(e.Send("POST", "/api/v1/organizations", p.Token, object{"name": "n", "metadata": object{"a": "b"}}), 409, "conflict")
 	e.Want(e.Send("PATCH", "/api/v1/organizations/"+p.Org, p.Token, object{"metadata": nil}), 409, "conflict")
-	if _, err := e.Server.RotateKey(t.Context(), authapi.Operator{}, old["id"].(string), 0, ""); err == nil {
+	if _, err := e.Server.RotateKey(t.Context(), operator.Operator{}, old["id"].(string), 0, ""); err == nil {
 		t.Error("an operator rotated a key")
 	}
 

@@ -6,9 +6,10 @@ import (
 
 	"github.com/pquerna/otp/totp"
 
-	"sluice/authapi"
+	"sluice/authapi/account"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/idp"
+	"sluice/authapi/operator"
 )
 
 // This file has the part of TestLeak_Recovery_Long that is about accounts and members.
@@ -166,8 +167,8 @@ func (h *leakHistory) takeAccountBack() {
 	}
 }
 
-func (h *leakHistory) resetAccount() authapi.OneTimePassword {
-	made, err := h.Server.ResetPassword(h.T.Context(), apitest.Operator, h.admin.Name, authapi.Cleanup{Identities: true, SecondFactor: true})
+func (h *leakHistory) resetAccount() operator.OneTimePassword {
+	made, err := h.Server.ResetPassword(h.T.Context(), apitest.Operator, h.admin.Name, account.Cleanup{Identities: true, SecondFactor: true})
 	if err != nil {
 		h.T.Fatal(err)
 	}

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi"
+	"sluice/authapi/account"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/operator"
@@ -97,7 +97,7 @@ func propose(e *apitest.API, cmd state.Command) state.Result {
 
 func recoverAccount(e *apitest.API, p apitest.Person) {
 	e.T.Helper()
-	if _, err := e.Server.ResetPassword(e.T.Context(), apitest.Operator, p.Name, authapi.Cleanup{APIKeys: true}); err != nil {
+	if _, err := e.Server.ResetPassword(e.T.Context(), apitest.Operator, p.Name, account.Cleanup{APIKeys: true}); err != nil {
 		e.T.Fatal(err)
 	}
 }

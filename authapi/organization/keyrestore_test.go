@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/operator"
 )
 
 const restorePath = apitest.KeyListPath + "/restore"
@@ -183,14 +183,14 @@ func TestRestoreKeys_Refusals(t *testing.T) {
 		if disabled == "a key in between" {
 			off = f.Child
 		}
-		if _, err := e.Server.SetKeyEnabled(t.Context(), authapi.Operator{}, off["id"].(string), false, ""); err != nil {
+		if _, err := e.Server.SetKeyEnabled(t.Context(), operator.Operator{}, off["id"].(string), false, ""); err != nil {
 			t.Fatal(err)
 		}
 		reportLeak(e, f.Key)
 		e.Want(e.Send("PATCH", apitest.PathOf(key), p.Token, object{"enabled": true}), 403, "forbidden")
 		e.Send("POST", restorePath, p.Token, object{"key_id": f.Key["id"], "before": before})
 		e.WantKeys("an operator disabled "+disabled, 401, key)
-		if _, err := e.Server.SetKeyEnabled(t.Context(), authapi.Operator{}, key["id"].(string), true, ""); err != nil {
+		if _, err := e.Server.SetKeyEnabled(t.Context(), operator.Operator{}, key["id"].(string), true, ""); err != nil {
 			t.Fatal(err)
 		}
 		e.WantKeys("enabled by an operator", 200, key)

@@ -8,6 +8,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/organization"
+	"sluice/authapi/policy"
 	"sluice/limiter"
 )
 
@@ -51,7 +53,7 @@ func TestCustomersKeys_ShareTheirMakersLimit(t *testing.T) {
 		"default":   {nil, func(c *authapi.Config) { c.Limit.APIKey = apitest.Rule(10) }},
 		"ceiling":   {perMonth(1000), func(c *authapi.Config) { c.Limit.APIKey = apitest.Rule(10) }},
 		"policy": {nil, func(c *authapi.Config) {
-			c.Limit.Policies = []authapi.Policy{{Name: "key", By: []authapi.Dimension{authapi.ByKey}, Rule: apitest.Rule(10)}}
+			c.Limit.Policies = []policy.Policy{{Name: "key", By: []policy.Dimension{policy.ByKey}, Rule: apitest.Rule(10)}}
 		}},
 	} {
 		e := apitest.StartAccounts(t, func(cfg *authapi.Config) {
@@ -75,7 +77,7 @@ func TestCustomersKeys_NarrowerLimitsAreSharedToo(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
 		apitest.UseLog(t, c)
-		c.Limit.Policies = apitest.ManyPolicies(authapi.MaxCharges - 1)
+		c.Limit.Policies = apitest.ManyPolicies(policy.MaxCharges - 1)
 	})
 	p := e.Register()
 	chain := []object{e.KeyWith(p.Token, p.Org, object{"owner": "a", "rate_limit": perMonth(20)})}
@@ -138,10 +140,10 @@ func TestCustomersKeys_FollowTheirMaker(t *testing.T) {
 // Otherwise an organization could copy a limit that an operator has raised to any number of keys.
 func TestCustomersKeys_LeaveARaisedLimitBehind(t *testing.T) {
 	t.Parallel()
-	e, p := newCeilings(t, "free", authapi.KeyCeiling{})
+	e, p := newCeilings(t, "free", policy.KeyCeiling{})
 	key := e.KeyWith(p.Token, "org_1", object{"owner": "a"})
 	child := e.KeyWith(apitest.SecretOf(key), "org_1", nil)
-	if _, err := e.Server.SetKeyLimit(t.Context(), apitest.Operator, key["id"].(string), authapi.KeyLimit{Limit: 9, WindowSeconds: 60}, ""); err != nil {
+	if _, err := e.Server.SetKeyLimit(t.Context(), apitest.Operator, key["id"].(string), organization.RateLimitBody{Limit: 9, WindowSeconds: 60}, ""); err != nil {
 		t.Fatal(err)
 	}
 	wantPass(e, "with its maker", apitest.SecretOf(child), 9)

@@ -13,7 +13,7 @@ import (
 
 // guardWatch counts the new keys whose context would refuse a rise of the level.
 type guardWatch struct {
-	authapi.Cluster
+	cluster.Cluster
 	guarded *atomic.Int64
 }
 

@@ -26,7 +26,7 @@ func sell(c *authapi.Config) {
 	month := apitest.PolicyBy("month", apitest.Monthly(3), policy.ByOwner)
 	month.PlanLimits = map[string]int64{"pro": 10}
 	c.Limit.Plans = map[string]limiter.Rule{"pro": apitest.Rule(1e6)}
-	c.Limit.Policies = []authapi.Policy{month, apitest.PolicyBy("all", apitest.Monthly(1000), policy.ByOrganization)}
+	c.Limit.Policies = []policy.Policy{month, apitest.PolicyBy("all", apitest.Monthly(1000), policy.ByOrganization)}
 }
 
 func openShop(t *testing.T) *shop { return openShopWith(t, sell) }

@@ -14,6 +14,7 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/owner"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -124,7 +125,7 @@ func TestOwner_ListAndAnyCharacters(t *testing.T) {
 func TestOwner_GoesBeforeAGatewayRoute(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
-		c.Routes = []authapi.Route{{PathPrefix: "/", Upstream: apitest.CookieEcho(t), Rules: []authapi.RouteRule{{Methods: []string{"*"}}}}}
+		c.Routes = []route.Route{{PathPrefix: "/", Upstream: apitest.CookieEcho(t), Rules: []route.RouteRule{{Methods: []string{"*"}}}}}
 	})
 	ada := e.Register()
 	for _, id := range []string{"acme", "a%2Fb"} {

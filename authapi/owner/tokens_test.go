@@ -9,12 +9,13 @@ import (
 	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/authapi/issuer"
 	"sluice/authapi/keycheck"
+	"sluice/authapi/policy"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
 
 // openTokenShop is openShop with an issuer whose claim org names the owner, by default acme.
-func openTokenShop(t *testing.T, policies ...authapi.Policy) (*shop, *issuertest.Issuer) {
+func openTokenShop(t *testing.T, policies ...policy.Policy) (*shop, *issuertest.Issuer) {
 	i := issuertest.Start(t, issuertest.Okta)
 	s := &shop{ada: apitest.Person{Org: "org_1"}, API: apitest.StartAccounts(t, func(c *authapi.Config) {
 		sell(c)
@@ -68,7 +69,7 @@ func TestIssuersToken_CountsLikeAKeyOfItsOwner(t *testing.T) {
 
 func TestIssuersToken_SpendsItsOwnersCredits(t *testing.T) {
 	t.Parallel()
-	s, i := openTokenShop(t, apitest.Balance("credits", authapi.ByOwner))
+	s, i := openTokenShop(t, apitest.Balance("credits", policy.ByOwner))
 	s.patch("acme", object{"plan": "pro"})
 	s.Grant(quota.BalanceName{Organization: "org_1", Policy: "credits", By: quota.ByOwner, Subject: "acme"}, 100)
 	token, stranger := i.Opaque(nil), s.Register()

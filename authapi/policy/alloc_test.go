@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
 	"sluice/authapi/policy/price"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
@@ -19,11 +20,11 @@ func TestTerms_AllocateNothing(t *testing.T) {
 }
 
 func wantNoAllocations(t *testing.T, basic limiter.Rule) {
-	s := newShop(t, func(c *authapi.Config, month *authapi.Policy) {
+	s := newShop(t, func(c *authapi.Config, month *policy.Policy) {
 		planned := *month
 		planned.Name, planned.PlanLimits, planned.Methods = "planned", map[string]int64{"pro": 1e9}, []string{"GET"}
 		planned.Prices = []price.Row{{Tags: []string{"s*"}, Cost: new(int64(2))}, {Routes: []string{"geo"}, Cost: new(int64(3))}}
-		c.Limit.APIKey, c.Limit.Policies = basic, []authapi.Policy{planned}
+		c.Limit.APIKey, c.Limit.Policies = basic, []policy.Policy{planned}
 	})
 	s.setOwner(object{"plan": "pro", "anchor_day": 15, "time_zone": "Europe/Berlin", "overrides": []object{
 		{"policy": "month", "limit": 1e9}, {"policy": "api_key", "limit": 1e9},
@@ -50,7 +51,7 @@ func TestChosen_AllocatesNothing(t *testing.T) {
 		c.Routes[1].NoBasicLimit = true
 		c.Routes = c.Routes[:2] // no route has a host, so the check needs no site
 		c.Limit.Policies[0].Rule = apitest.Rule(1e9)
-		c.Limit.Policies = append(c.Limit.Policies, apitest.PolicyBy("keys", apitest.Rule(1e9), authapi.ByKey))
+		c.Limit.Policies = append(c.Limit.Policies, apitest.PolicyBy("keys", apitest.Rule(1e9), policy.ByKey))
 	}, "host", "header:X-Tenant", "header:X-Real-IP", "path:tenant")
 	const check = "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-API-Key: %s\r\nX-Tenant: acme\r\n" +
 		"X-Forwarded-Host: A.example\r\nX-Forwarded-Uri: %s\r\nX-Forwarded-Method: GET\r\n\r\n"

@@ -9,35 +9,36 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/price"
+	"sluice/authapi/policy/route"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
 
 // startTiles starts a gateway whose route /tiles is free of the basic limit of 100, and has this policy.
-func startTiles(t *testing.T, p authapi.Policy) *apitest.API {
+func startTiles(t *testing.T, p policy.Policy) *apitest.API {
 	up := apitest.CookieEcho(t)
 	return apitest.Start(t, func(c *authapi.Config) {
 		apitest.TrustLoopback(c)
 		c.Limit.Plans = map[string]limiter.Rule{"pro": apitest.Rule(200)}
-		c.Routes = []authapi.Route{
+		c.Routes = []route.Route{
 			{Name: "app", PathPrefix: "/", Upstream: up},
-			{Name: "tiles", PathPrefix: "/tiles", Upstream: up, NoBasicLimit: true, Rules: []authapi.RouteRule{
+			{Name: "tiles", PathPrefix: "/tiles", Upstream: up, NoBasicLimit: true, Rules: []route.RouteRule{
 				{Methods: []string{"GET"}, Anonymous: true}, {Methods: []string{"PUT"}, Scopes: []string{"events:write"}},
 				{Methods: []string{"DELETE"}, Free: true},
 			}},
 		}
 		p.Routes = []string{"tiles"}
-		c.Limit.Policies = []authapi.Policy{p}
+		c.Limit.Policies = []policy.Policy{p}
 	})
 }
 
-func tilesBy(by ...authapi.Dimension) authapi.Policy {
+func tilesBy(by ...policy.Dimension) policy.Policy {
 	return apitest.PolicyBy("tiles", apitest.Rule(1000), by...)
 }
 
 func TestNoBasicLimit_EveryWay(t *testing.T) {
 	t.Parallel()
-	e := startTiles(t, tilesBy(authapi.ByKey))
+	e := startTiles(t, tilesBy(policy.ByKey))
 	key := e.PutKey(nil)
 	e.WantLeft(e.Do("GET", "/api/v1/auth/verify?anonymous=deny&cost=100", "", "X-API-Key", key), 200, "api_key=0")
 	e.WantEveryWay("with the basic limit used up", e.EveryWay("GET", "/tiles/1", "X-API-Key", key), 200, "")
@@ -62,32 +63,32 @@ func TestNoBasicLimit_EveryWay(t *testing.T) {
 
 func TestNoBasicLimit_LeavesNobodyWithoutALimit(t *testing.T) {
 	t.Parallel()
-	with := func(change func(*authapi.Policy)) authapi.Policy {
-		p := tilesBy(authapi.ByKey)
+	with := func(change func(*policy.Policy)) policy.Policy {
+		p := tilesBy(policy.ByKey)
 		change(&p)
 		return p
 	}
 	for name, test := range map[string]struct {
-		policy authapi.Policy
+		policy policy.Policy
 		method string
 		status int
 		want   string
 	}{
-		"by organization":      {tilesBy(authapi.ByOrganization, authapi.ByRoute), "GET", 200, "tiles=999"},
-		"a free request":       {tilesBy(authapi.ByKey), "DELETE", 200, "tiles=999"},
-		"a denied request":     {tilesBy(authapi.ByKey), "PUT", 403, "tiles=999"},
-		"a key without owner":  {tilesBy(authapi.ByOwner), "GET", 200, "api_key=99"},
-		"by user":              {tilesBy(authapi.ByUser), "GET", 200, "api_key=99"},
-		"by route":             {tilesBy(authapi.ByRoute), "GET", 200, "api_key=99 tiles=999"},
-		"by key and address":   {tilesBy(authapi.ByKey, authapi.ByAddress), "GET", 200, "api_key=99 tiles=999"},
-		"by key and a header":  {tilesBy(authapi.ByKey, "header:X-Tenant"), "GET", 200, "api_key=99 tiles=999"},
-		"a shadow policy":      {with(func(p *authapi.Policy) { p.Shadow = true }), "GET", 200, "api_key=99"},
-		"another method":       {with(func(p *authapi.Policy) { p.Methods = []string{"PUT"} }), "GET", 200, "api_key=99"},
-		"another plan":         {with(func(p *authapi.Policy) { p.Plans = []string{"pro"} }), "GET", 200, "api_key=99"},
-		"a quota":              {with(func(p *authapi.Policy) { p.Rule = apitest.Daily(1000) }), "GET", 200, "api_key=99 tiles=999"},
-		"a refund":             {with(func(p *authapi.Policy) { p.Refund = []string{"4xx"} }), "GET", 200, "api_key=99 tiles=999"},
-		"a price of 0":         {with(func(p *authapi.Policy) { p.Prices = []price.Row{{Cost: new(int64(0))}} }), "GET", 200, "api_key=99"},
-		"a cost in the answer": {with(func(p *authapi.Policy) { p.Cost.Header = "X-Cost" }), "GET", 200, "api_key=99 tiles=999"},
+		"by organization":      {tilesBy(policy.ByOrganization, policy.ByRoute), "GET", 200, "tiles=999"},
+		"a free request":       {tilesBy(policy.ByKey), "DELETE", 200, "tiles=999"},
+		"a denied request":     {tilesBy(policy.ByKey), "PUT", 403, "tiles=999"},
+		"a key without owner":  {tilesBy(policy.ByOwner), "GET", 200, "api_key=99"},
+		"by user":              {tilesBy(policy.ByUser), "GET", 200, "api_key=99"},
+		"by route":             {tilesBy(policy.ByRoute), "GET", 200, "api_key=99 tiles=999"},
+		"by key and address":   {tilesBy(policy.ByKey, policy.ByAddress), "GET", 200, "api_key=99 tiles=999"},
+		"by key and a header":  {tilesBy(policy.ByKey, "header:X-Tenant"), "GET", 200, "api_key=99 tiles=999"},
+		"a shadow policy":      {with(func(p *policy.Policy) { p.Shadow = true }), "GET", 200, "api_key=99"},
+		"another method":       {with(func(p *policy.Policy) { p.Methods = []string{"PUT"} }), "GET", 200, "api_key=99"},
+		"another plan":         {with(func(p *policy.Policy) { p.Plans = []string{"pro"} }), "GET", 200, "api_key=99"},
+		"a quota":              {with(func(p *policy.Policy) { p.Rule = apitest.Daily(1000) }), "GET", 200, "api_key=99 tiles=999"},
+		"a refund":             {with(func(p *policy.Policy) { p.Refund = []string{"4xx"} }), "GET", 200, "api_key=99 tiles=999"},
+		"a price of 0":         {with(func(p *policy.Policy) { p.Prices = []price.Row{{Cost: new(int64(0))}} }), "GET", 200, "api_key=99"},
+		"a cost in the answer": {with(func(p *policy.Policy) { p.Cost.Header = "X-Cost" }), "GET", 200, "api_key=99 tiles=999"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := startTiles(t, test.policy)
@@ -99,7 +100,7 @@ func TestNoBasicLimit_LeavesNobodyWithoutALimit(t *testing.T) {
 // A denied request of a seller's customer does not spend the limit that all customers share.
 func TestNoBasicLimit_SparedPolicyFreesNobody(t *testing.T) {
 	t.Parallel()
-	e := startTiles(t, tilesBy(authapi.ByOrganization))
+	e := startTiles(t, tilesBy(policy.ByOrganization))
 	e.Cluster.PutOrganization(state.Organization{ID: "org_seller", Seller: true, CreatedAt: 1})
 	key := e.PutKey(func(k *state.APIKey) { k.OrganizationID, k.Owner = "org_seller", "cus_1" })
 	e.WantLeft(e.Do("GET", "/tiles", "", "X-API-Key", key), 200, "tiles=999")
@@ -108,7 +109,7 @@ func TestNoBasicLimit_SparedPolicyFreesNobody(t *testing.T) {
 
 func TestNoBasicLimit_KeepsOwnLimits(t *testing.T) {
 	t.Parallel()
-	e := startTiles(t, tilesBy(authapi.ByOrganization))
+	e := startTiles(t, tilesBy(policy.ByOrganization))
 	for i, test := range []struct {
 		plan             string
 		limit, window    int64

@@ -36,7 +36,7 @@ func newGathering(t *testing.T, cfg policy.LimitConfig) *gathering {
 	if err := policy.FillLimits(&cfg); err != nil {
 		t.Fatal(err)
 	}
-	set, err := policy.Compile(cfg, []route.Route{{Name: "r", PathPrefix: "/r", Rules: []authapi.RouteRule{{Methods: []string{"GET"}}}}}, nil, nil)
+	set, err := policy.Compile(cfg, []route.Route{{Name: "r", PathPrefix: "/r", Rules: []route.RouteRule{{Methods: []string{"GET"}}}}}, nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -189,7 +189,7 @@ func TestShadow_QuotasWaitTogether(t *testing.T) {
 	const requests = 20
 	e := apitest.Start(t, func(c *authapi.Config) {
 		apitest.UseQuotas(t, c).Gather(requests)
-		c.Limit.Policies = []authapi.Policy{{Name: "trial", By: []authapi.Dimension{authapi.ByKey}, Rule: apitest.Monthly(5), Shadow: true}}
+		c.Limit.Policies = []policy.Policy{{Name: "trial", By: []policy.Dimension{policy.ByKey}, Rule: apitest.Monthly(5), Shadow: true}}
 	})
 	for range requests {
 		e.Want(e.VerifyBearer(e.PutKey(nil, "events:read")), 200, "")
@@ -202,7 +202,7 @@ func TestRefusal_SaysWhy(t *testing.T) {
 	var quotas *authtest.Quotas
 	e := apitest.Start(t, func(c *authapi.Config) {
 		quotas = apitest.UseQuotas(t, c)
-		c.Limit.Policies = []authapi.Policy{apitest.PolicyBy("sold", apitest.Monthly(50), authapi.ByKey)}
+		c.Limit.Policies = []policy.Policy{apitest.PolicyBy("sold", apitest.Monthly(50), policy.ByKey)}
 	})
 	key := e.PutKey(nil, "events:read")
 	ask := func(cost string) apitest.Answer { return e.Send("GET", "/api/v1/auth/verify?cost="+cost, key, nil) }

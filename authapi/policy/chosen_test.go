@@ -9,25 +9,27 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/explain"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/limiter"
 	"sluice/limiter/longtest"
 	"sluice/raftfsm/state"
 )
 
 // startTenants starts a gateway whose policy "tenant" allows 50 a minute. change may be nil.
-func startTenants(t *testing.T, change func(*authapi.Config), by ...authapi.Dimension) *apitest.API {
+func startTenants(t *testing.T, change func(*authapi.Config), by ...policy.Dimension) *apitest.API {
 	up := apitest.CookieEcho(t)
-	rules := []authapi.RouteRule{{Methods: []string{"GET"}, Anonymous: true}, {Methods: []string{"PUT"}, Scopes: []string{"events:write"}}}
+	rules := []route.RouteRule{{Methods: []string{"GET"}, Anonymous: true}, {Methods: []string{"PUT"}, Scopes: []string{"events:write"}}}
 	return apitest.Start(t, func(c *authapi.Config) {
 		apitest.TrustLoopback(c)
 		c.Limit.Anonymous = apitest.Rule(100)
-		c.Routes = []authapi.Route{
+		c.Routes = []route.Route{
 			{Name: "app", PathPrefix: "/", Upstream: up, Rules: rules},
 			{Name: "shop", PathPrefix: "/t/{tenant}", Template: true, Upstream: up, Rules: rules},
 			{Name: "ids", PathPrefix: "/v/{version}/{tenant}", Template: true, CaseSensitive: true, Upstream: up, Rules: rules},
 			{Name: "sites", Host: "*.sites.example", PathPrefix: "/", Upstream: up, Rules: rules},
 		}
-		c.Limit.Policies = []authapi.Policy{apitest.PolicyBy("tenant", apitest.Rule(50), by...)}
+		c.Limit.Policies = []policy.Policy{apitest.PolicyBy("tenant", apitest.Rule(50), by...)}
 		if change != nil {
 			change(c)
 		}
@@ -44,7 +46,7 @@ func wantTenantLeft(t *testing.T, what string, a apitest.Answer, left int) {
 
 func TestChosen_EveryWay(t *testing.T) {
 	t.Parallel()
-	for _, by := range []authapi.Dimension{"host", "header:X-Tenant", "path:tenant"} {
+	for _, by := range []policy.Dimension{"host", "header:X-Tenant", "path:tenant"} {
 		e := startTenants(t, func(c *authapi.Config) { c.Routes = c.Routes[:2] }, by) // no route needs a host
 		e.WantEveryWay(string(by), e.EveryWay("GET", "/t/acme/x?q=1", "X-Tenant", "acme"), 200, "")
 		wantTenantLeft(t, string(by)+", the same value", e.Described("GET", "/t/acme", "X-Tenant", "acme"), 44)
@@ -126,7 +128,7 @@ func TestChosen_NoWayAround(t *testing.T) {
 	atShop := func(c *authapi.Config) { c.Routes, c.Limit.Policies[0].Routes = c.Routes[:2], []string{"shop"} }
 	e = startTenants(t, atShop, "path:tenant")
 	e.Want(e.Described("GET", "/t/acme/%C3/orders"), 400, "malformed_request")
-	for _, by := range []authapi.Dimension{"address", "header:X-Tenant"} {
+	for _, by := range []policy.Dimension{"address", "header:X-Tenant"} {
 		e = startTenants(t, atShop, by)
 		for i, path := range []string{"/t/acme/%C3/orders", "/T/acme/%C3/orders"} {
 			wantTenantLeft(t, fmt.Sprintf("%s by %s", path, by), e.Described("GET", path, "X-Tenant", "acme"), 49-i)
@@ -163,7 +165,7 @@ func TestChosen_OwnHeadersCountSluicesValue(t *testing.T) {
 
 func TestChosen_OnlyPermittedRequestsSpend(t *testing.T) {
 	t.Parallel()
-	for _, by := range [][]authapi.Dimension{{"host"}, {"host", authapi.ByAddress}} {
+	for _, by := range [][]policy.Dimension{{"host"}, {"host", policy.ByAddress}} {
 		e := startTenants(t, nil, by...)
 		key := e.PutKey(nil)
 		e.WantLeft(e.Do("PUT", "/", ""), 401, "anonymous=99")
@@ -177,7 +179,7 @@ func TestChosen_OnlyPermittedRequestsSpend(t *testing.T) {
 
 func TestChosen_Explained(t *testing.T) {
 	t.Parallel()
-	for by, subject := range map[authapi.Dimension]string{
+	for by, subject := range map[policy.Dimension]string{
 		"host": "host:A.example:80", "header:X-Tenant": "header:x-TENANT=s3cret", "path:tenant": "path:tenant=%733cret",
 	} {
 		e := startTenants(t, func(c *authapi.Config) { c.Limit.Policies[0].Rule.Limit = 1 }, by)
@@ -228,7 +230,7 @@ func flood(t *testing.T, values, maxBuckets int) {
 		other := apitest.PolicyBy("other", apitest.Rule(50), "path:tenant")
 		other.Routes = []string{"shop"}
 		c.Limit.Policies = append(c.Limit.Policies, other)
-	}, authapi.ByKey, "header:X-Tenant")
+	}, policy.ByKey, "header:X-Tenant")
 	known := e.PutKey(nil)
 	e.WantLeft(e.Described("GET", "/t/known", "X-API-Key", known), 200, "api_key=99 other=49")
 

@@ -8,7 +8,9 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
 	"sluice/authapi/policy/price"
+	"sluice/authapi/policy/route"
 	"sluice/limiter"
 )
 
@@ -38,13 +40,13 @@ func TestHeaders_RemainingCountsFurtherRequests(t *testing.T) {
 			e := apitest.Start(t, func(c *authapi.Config) {
 				apitest.TrustLoopback(c)
 				apitest.UseLog(t, c)
-				c.Routes = []authapi.Route{
-					{Name: "this", PathPrefix: "/this", Rules: []authapi.RouteRule{{Methods: []string{"GET"}, Cost: routeCost, Free: routeCost == 0}}},
-					{Name: "other", PathPrefix: "/other", Rules: []authapi.RouteRule{{Methods: []string{"GET"}}}},
+				c.Routes = []route.Route{
+					{Name: "this", PathPrefix: "/this", Rules: []route.RouteRule{{Methods: []string{"GET"}, Cost: routeCost, Free: routeCost == 0}}},
+					{Name: "other", PathPrefix: "/other", Rules: []route.RouteRule{{Methods: []string{"GET"}}}},
 				}
 				c.Limit.APIKey = newRule(max(routeCost, 1))
 				for i := range 1 + r.IntN(4) {
-					p := authapi.Policy{Name: fmt.Sprint("p", i), By: []authapi.Dimension{authapi.ByKey}, Routes: []string{"this", "other"}[:1+r.IntN(2)]}
+					p := policy.Policy{Name: fmt.Sprint("p", i), By: []policy.Dimension{policy.ByKey}, Routes: []string{"this", "other"}[:1+r.IntN(2)]}
 					cost := max(routeCost, 1)
 					if routeCost > 0 && r.IntN(2) == 0 {
 						cost = 1 + r.Int64N(50)

@@ -5,6 +5,9 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/operator"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -20,10 +23,10 @@ func TestMembership_NeverLowersAndNeverPays(t *testing.T) {
 		{"free", "pro", "user=999 quota=49 trial=4"},
 	} {
 		t.Run(tt.own+" joins "+tt.joined, func(t *testing.T) {
-			byOrganization := []authapi.Dimension{authapi.ByOrganization}
+			byOrganization := []policy.Dimension{policy.ByOrganization}
 			e := apitest.Start(t, func(c *authapi.Config) {
 				c.Limit.Plans = map[string]limiter.Rule{"free": apitest.Rule(3), "drip": apitest.Window(2, 1), "pro": apitest.Rule(1000)}
-				c.Limit.Policies = []authapi.Policy{
+				c.Limit.Policies = []policy.Policy{
 					{Name: "quota", By: byOrganization, Rule: apitest.Rule(50)},
 					{Name: "trial", By: byOrganization, Plans: []string{"free"}, Rule: apitest.Rule(5)},
 				}
@@ -42,9 +45,9 @@ func TestRulePlans(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
 		c.Limit.Plans = map[string]limiter.Rule{"free": apitest.Rule(1000), "pro": apitest.Rule(1000)}
-		c.Routes = []authapi.Route{{PathPrefix: "/"}, {PathPrefix: "/orders", Upstream: apitest.CookieEcho(t), Rules: []authapi.RouteRule{
+		c.Routes = []route.Route{{PathPrefix: "/"}, {PathPrefix: "/orders", Upstream: apitest.CookieEcho(t), Rules: []route.RouteRule{
 			{Methods: []string{"GET"}},
-			{Methods: []string{"PUT"}, Plans: []string{authapi.PlanNone}},
+			{Methods: []string{"PUT"}, Plans: []string{policy.PlanNone}},
 			{Methods: []string{"DELETE"}, Plans: []string{"pro"}},
 			{Methods: []string{"*"}, Plans: []string{"pro", "free"}},
 		}}}
@@ -70,13 +73,13 @@ func TestRulePlans(t *testing.T) {
 
 func TestRulePlans_WebSocketEndsWithThePlan(t *testing.T) {
 	t.Parallel()
-	e, _ := apitest.StartSocketGateway(t, func(c *authapi.Config, r *authapi.Route) {
+	e, _ := apitest.StartSocketGateway(t, func(c *authapi.Config, r *route.Route) {
 		c.Limit.Plans = map[string]limiter.Rule{"pro": apitest.Rule(1000)}
 		r.Rules[0].Plans = []string{"pro"}
 	})
 	e.PutOrganization("org_1", "pro")
 	conn := e.MustSocket(e.PutKey(nil, "*"))
-	if _, err := e.Server.SetPlan(t.Context(), authapi.Operator{}, "org_1", ""); err != nil {
+	if _, err := e.Server.SetPlan(t.Context(), operator.Operator{}, "org_1", ""); err != nil {
 		t.Fatal(err)
 	}
 	apitest.WantEnd(t, conn, "without the plan")

@@ -15,6 +15,8 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/internal/testhook"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -23,9 +25,9 @@ func TestPolicies_SpendFromAllOrNone(t *testing.T) {
 	t.Parallel()
 	e := apitest.Start(t, func(c *authapi.Config) {
 		c.Limit.APIKey = apitest.Window(10, 60)
-		c.Limit.Policies = []authapi.Policy{
-			{Name: "second", By: []authapi.Dimension{authapi.ByKey}, Rule: apitest.Window(2, 1)},
-			{Name: "day", By: []authapi.Dimension{authapi.ByKey}, Rule: apitest.Window(5, 86_400)},
+		c.Limit.Policies = []policy.Policy{
+			{Name: "second", By: []policy.Dimension{policy.ByKey}, Rule: apitest.Window(2, 1)},
+			{Name: "day", By: []policy.Dimension{policy.ByKey}, Rule: apitest.Window(5, 86_400)},
 		}
 	})
 	key := e.PutKey(nil)
@@ -66,10 +68,10 @@ func TestPolicies_SpendFromAllOrNone(t *testing.T) {
 func TestPolicies_ByOrganizationKeyAndUser(t *testing.T) {
 	t.Parallel()
 	e := apitest.Start(t, func(c *authapi.Config) {
-		c.Limit.Policies = []authapi.Policy{
-			{Name: "org", By: []authapi.Dimension{authapi.ByOrganization}, Rule: apitest.Window(3, 60)},
-			{Name: "users", By: []authapi.Dimension{authapi.ByUser}, Rule: apitest.Window(50, 60)},
-			{Name: "keys", By: []authapi.Dimension{authapi.ByKey}, Rule: apitest.Window(60, 60), Layers: []string{"api_key"}},
+		c.Limit.Policies = []policy.Policy{
+			{Name: "org", By: []policy.Dimension{policy.ByOrganization}, Rule: apitest.Window(3, 60)},
+			{Name: "users", By: []policy.Dimension{policy.ByUser}, Rule: apitest.Window(50, 60)},
+			{Name: "keys", By: []policy.Dimension{policy.ByKey}, Rule: apitest.Window(60, 60), Layers: []string{"api_key"}},
 		}
 	})
 	one, two := e.PutKey(nil), e.PutKey(nil)
@@ -93,9 +95,9 @@ func TestPolicies_ByPlan(t *testing.T) {
 	t.Parallel()
 	e := apitest.Start(t, func(c *authapi.Config) {
 		c.Limit.Plans = map[string]limiter.Rule{"pro": apitest.Window(1000, 60), "free": apitest.Window(20, 60)}
-		c.Limit.Policies = []authapi.Policy{
-			{Name: "pro-day", By: []authapi.Dimension{authapi.ByOrganization}, Plans: []string{"pro"}, Rule: apitest.Window(5000, 86_400)},
-			{Name: "trial-day", By: []authapi.Dimension{authapi.ByOrganization}, Plans: []string{"free", authapi.PlanNone}, Rule: apitest.Window(50, 86_400)},
+		c.Limit.Policies = []policy.Policy{
+			{Name: "pro-day", By: []policy.Dimension{policy.ByOrganization}, Plans: []string{"pro"}, Rule: apitest.Window(5000, 86_400)},
+			{Name: "trial-day", By: []policy.Dimension{policy.ByOrganization}, Plans: []string{"free", policy.PlanNone}, Rule: apitest.Window(50, 86_400)},
 		}
 	})
 	e.PutOrganization("org_pro", "pro")
@@ -117,10 +119,10 @@ func TestPolicies_ByRoute(t *testing.T) {
 	e := apitest.Start(t, func(c *authapi.Config) {
 		apitest.TrustLoopback(c)
 		apitest.AddRoutes(c)
-		c.Limit.Policies = []authapi.Policy{
-			{Name: "each", By: []authapi.Dimension{authapi.ByRoute}, Rule: apitest.Window(20, 60)},
-			{Name: "both", By: []authapi.Dimension{authapi.ByKey, authapi.ByRoute}, Rule: apitest.Window(8, 60)},
-			{Name: "events", By: []authapi.Dimension{authapi.ByAddress}, Routes: []string{"events"}, Rule: apitest.Window(30, 60)},
+		c.Limit.Policies = []policy.Policy{
+			{Name: "each", By: []policy.Dimension{policy.ByRoute}, Rule: apitest.Window(20, 60)},
+			{Name: "both", By: []policy.Dimension{policy.ByKey, policy.ByRoute}, Rule: apitest.Window(8, 60)},
+			{Name: "events", By: []policy.Dimension{policy.ByAddress}, Routes: []string{"events"}, Rule: apitest.Window(30, 60)},
 		}
 	})
 	key := e.PutKey(nil, "events:*")
@@ -147,9 +149,9 @@ func TestPolicies_ByRoute(t *testing.T) {
 func TestPolicies_FailedCredential(t *testing.T) {
 	t.Parallel()
 	e := apitest.Start(t, func(c *authapi.Config) {
-		c.Limit.Policies = []authapi.Policy{
-			{Name: "hour", By: []authapi.Dimension{authapi.ByAddress}, Rule: apitest.Window(3, 3600)},
-			{Name: "known", By: []authapi.Dimension{authapi.ByAddress}, Layers: []string{"api_key"}, Rule: apitest.Window(100, 3600)},
+		c.Limit.Policies = []policy.Policy{
+			{Name: "hour", By: []policy.Dimension{policy.ByAddress}, Rule: apitest.Window(3, 3600)},
+			{Name: "known", By: []policy.Dimension{policy.ByAddress}, Layers: []string{"api_key"}, Rule: apitest.Window(100, 3600)},
 		}
 	})
 	unknown, _ := apitest.NewKey()
@@ -174,13 +176,13 @@ func TestPolicies_FailedCredential(t *testing.T) {
 func TestPolicies_UndecidedGivesAllBack(t *testing.T) {
 	t.Parallel()
 	e := apitest.Start(t, func(c *authapi.Config) {
-		c.Limit.Policies = []authapi.Policy{
-			{Name: "hour", By: []authapi.Dimension{authapi.ByAddress}, Rule: apitest.Window(5, 3600)},
-			{Name: "trial", By: []authapi.Dimension{authapi.ByAddress}, Rule: apitest.Window(5, 60), Shadow: true},
+		c.Limit.Policies = []policy.Policy{
+			{Name: "hour", By: []policy.Dimension{policy.ByAddress}, Rule: apitest.Window(5, 3600)},
+			{Name: "trial", By: []policy.Dimension{policy.ByAddress}, Rule: apitest.Window(5, 60), Shadow: true},
 		}
 	})
 	bearer := "Bearer " + apitest.SignedIn(t, e.Server, e.Cluster)
-	e.Cluster.SetUnavailable(authapi.ErrUnavailable)
+	e.Cluster.SetUnavailable(state.ErrUnavailable)
 	a := e.Do("POST", "/api/v1/auth/logout", "", "Authorization", bearer)
 	e.WantLeft(a, 503, "user=100 hour=5")
 	if got := e.Limits.Refunded(); got != 3 {
@@ -202,9 +204,9 @@ func TestShadow_IsCountedAndNeverEnforced(t *testing.T) {
 			e := apitest.Start(t, func(c *authapi.Config) {
 				c.Logger = slog.New(slog.NewTextHandler(&log, nil))
 				c.Limit.APIKey = apitest.Window(10, 60)
-				c.Limit.Policies = []authapi.Policy{
-					{Name: "trial", By: []authapi.Dimension{authapi.ByKey}, Rule: apitest.Window(3, 60), Shadow: true},
-					{Name: "day", By: []authapi.Dimension{authapi.ByKey}, Rule: apitest.Window(8, 86_400)},
+				c.Limit.Policies = []policy.Policy{
+					{Name: "trial", By: []policy.Dimension{policy.ByKey}, Rule: apitest.Window(3, 60), Shadow: true},
+					{Name: "day", By: []policy.Dimension{policy.ByKey}, Rule: apitest.Window(8, 86_400)},
 				}
 			})
 			e.Limits.WouldWait.Store(wait)
@@ -216,9 +218,9 @@ func TestShadow_IsCountedAndNeverEnforced(t *testing.T) {
 					t.Fatalf("the shadow policy shows: %v", a.Header)
 				}
 			}
-			want := authapi.ShadowCount{Policy: "trial", Admitted: 3, Refused: 5}
+			want := policy.ShadowCount{Policy: "trial", Admitted: 3, Refused: 5}
 			apitest.WaitFor(t, func() error {
-				if got := e.Server.ShadowCounts(); !slices.Equal(got, []authapi.ShadowCount{want}) {
+				if got := e.Server.ShadowCounts(); !slices.Equal(got, []policy.ShadowCount{want}) {
 					return fmt.Errorf("counts %+v, want %+v", got, want)
 				}
 				return nil
@@ -230,7 +232,7 @@ func TestShadow_IsCountedAndNeverEnforced(t *testing.T) {
 			if strings.Contains(a.Body, "trial") {
 				t.Errorf("body %s", a.Body)
 			}
-			if got := e.Server.ShadowCounts(); !slices.Equal(got, []authapi.ShadowCount{want}) {
+			if got := e.Server.ShadowCounts(); !slices.Equal(got, []policy.ShadowCount{want}) {
 				t.Errorf("counts after a refusal %+v, want %+v", got, want)
 			}
 			testhook.Inspect(e.Server).Shadows.Report()
@@ -244,10 +246,10 @@ func TestShadow_IsCountedAndNeverEnforced(t *testing.T) {
 
 func TestPolicies_Gateway(t *testing.T) {
 	t.Parallel()
-	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, _ *authapi.Route) {
-		c.Limit.Policies = []authapi.Policy{
-			{Name: "each", By: []authapi.Dimension{authapi.ByRoute}, Rule: apitest.Window(7, 60)},
-			{Name: "day", By: []authapi.Dimension{authapi.ByOrganization}, Rule: apitest.Window(100, 86_400)},
+	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, _ *route.Route) {
+		c.Limit.Policies = []policy.Policy{
+			{Name: "each", By: []policy.Dimension{policy.ByRoute}, Rule: apitest.Window(7, 60)},
+			{Name: "day", By: []policy.Dimension{policy.ByOrganization}, Rule: apitest.Window(100, 86_400)},
 		}
 	})
 	key := e.PutKey(nil, "events:*")
@@ -261,17 +263,17 @@ func TestPolicies_Gateway(t *testing.T) {
 
 func TestNew_RefusesPolicies(t *testing.T) {
 	t.Parallel()
-	by := []authapi.Dimension{authapi.ByKey}
-	for want, policies := range map[string][]authapi.Policy{
+	by := []policy.Dimension{policy.ByKey}
+	for want, policies := range map[string][]policy.Policy{
 		"the name is not of":    {{Name: "A", By: by, Rule: apitest.Rule(1)}},
 		"the name is taken":     {{Name: "user", By: by, Rule: apitest.Rule(1)}},
 		"sign_in_hour: the na":  {{Name: "sign_in_hour", By: by, Rule: apitest.Rule(1)}},
 		"policy a: the name":    {{Name: "a", By: by, Rule: apitest.Rule(1)}, {Name: "a", By: by, Rule: apitest.Rule(1)}},
 		"counts by nothing":     {{Name: "a", Rule: apitest.Rule(1)}},
-		`counts by "colour"`:    {{Name: "a", By: []authapi.Dimension{"colour"}, Rule: apitest.Rule(1)}},
+		`counts by "colour"`:    {{Name: "a", By: []policy.Dimension{"colour"}, Rule: apitest.Rule(1)}},
 		"limit -1":              {{Name: "a", By: by, Rule: apitest.Rule(-1)}},
 		"9 policies would":      apitest.ManyPolicies(8),
-		"policy a0: the name":   append(apitest.ManyPolicies(2), authapi.Policy{Name: "a0", By: by, Rule: apitest.Rule(1)}),
+		"policy a0: the name":   append(apitest.ManyPolicies(2), policy.Policy{Name: "a0", By: by, Rule: apitest.Rule(1)}),
 		"of layer api_key, its": apitest.ManyPolicies(9),
 	} {
 		cfg, _, _, _ := apitest.NewConfig(func(c *authapi.Config) { c.Limit.Policies = policies })
@@ -296,10 +298,10 @@ func TestPolicies_OverTheLimiter(t *testing.T) {
 	e := apitest.Start(t, func(c *authapi.Config) {
 		apitest.UseLog(t, c)
 		c.Limit.APIKey = apitest.Window(6, 60)
-		c.Limit.Policies = []authapi.Policy{
-			{Name: "second", By: []authapi.Dimension{authapi.ByKey}, Rule: apitest.Window(3, 1)},
-			{Name: "day", By: []authapi.Dimension{authapi.ByOrganization}, Rule: limiter.Rule{Limit: 9, Window: 86_400, Algorithm: limiter.SlidingWindow}},
-			{Name: "trial", By: []authapi.Dimension{authapi.ByKey}, Rule: apitest.Window(4, 60), Shadow: true},
+		c.Limit.Policies = []policy.Policy{
+			{Name: "second", By: []policy.Dimension{policy.ByKey}, Rule: apitest.Window(3, 1)},
+			{Name: "day", By: []policy.Dimension{policy.ByOrganization}, Rule: limiter.Rule{Limit: 9, Window: 86_400, Algorithm: limiter.SlidingWindow}},
+			{Name: "trial", By: []policy.Dimension{policy.ByKey}, Rule: apitest.Window(4, 60), Shadow: true},
 		}
 	})
 	one, two := e.PutKey(nil), e.PutKey(nil)
@@ -330,7 +332,7 @@ func TestPolicies_OverTheLimiter(t *testing.T) {
 	if !strings.Contains(a.Body, `"violated-policies":["day"]`) {
 		t.Errorf("body %s", a.Body)
 	}
-	if got, want := e.Server.ShadowCounts(), []authapi.ShadowCount{{Policy: "trial", Admitted: 7, Refused: 2}}; !slices.Equal(got, want) {
+	if got, want := e.Server.ShadowCounts(), []policy.ShadowCount{{Policy: "trial", Admitted: 7, Refused: 2}}; !slices.Equal(got, want) {
 		t.Errorf("shadow counts %+v, want %+v", got, want)
 	}
 }

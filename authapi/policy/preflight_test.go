@@ -6,7 +6,6 @@ import (
 	"slices"
 	"testing"
 
-	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/policy"
@@ -18,12 +17,12 @@ func TestPreflights_FollowOnlyRatesOfOneCaller(t *testing.T) {
 	t.Parallel()
 	ofCaller := []policy.Dimension{policy.ByAddress, policy.ByKey, policy.ByUser, policy.ByOwner}
 	all := append([]policy.Dimension{policy.ByOrganization, policy.ByRoute, "host", "header:X-Tenant"}, ofCaller...)
-	rules := []authapi.RouteRule{{Methods: []string{"GET"}}}
+	rules := []route.RouteRule{{Methods: []string{"GET"}}}
 	routes := []route.Route{{Name: "a", PathPrefix: "/a", Rules: rules}, {Name: "b", PathPrefix: "/b", Rules: rules}}
 	limits := authtest.NewLimits(authtest.NewClock(apitest.Epoch))
 	for seed := range uint64(500) {
 		r := rand.New(rand.NewPCG(seed, 0))
-		cfg := authapi.DefaultLimits()
+		cfg := policy.DefaultLimits()
 		want := map[string]int64{"a": cfg.Documents.Limit, "b": cfg.Documents.Limit}
 		for i := range 1 + r.IntN(4) {
 			p := policy.Policy{Name: fmt.Sprint("p", i), Rule: apitest.Rule(1 + r.Int64N(3000))}

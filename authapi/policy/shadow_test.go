@@ -35,7 +35,7 @@ func TestShadow_WaitsOfOneCustomerHoldUpNoOther(t *testing.T) {
 	defer close(loan)
 	e := apitest.Start(t, func(c *authapi.Config) {
 		c.Limits = slowPeer{c.Limits.(*authtest.Limits), rule, loan}
-		c.Limit.Policies = []authapi.Policy{{Name: "trial", By: []authapi.Dimension{authapi.ByKey}, Rule: rule, Shadow: true}}
+		c.Limit.Policies = []policy.Policy{{Name: "trial", By: []policy.Dimension{policy.ByKey}, Rule: rule, Shadow: true}}
 	})
 	e.Limits.WouldWait.Store(true)
 	for range 1100 {
@@ -56,7 +56,7 @@ func TestShadow_TheRecordNamesWhoWouldRefuse(t *testing.T) {
 	e := apitest.Start(t, func(c *authapi.Config) {
 		for _, name := range []string{"lenient", "strict"} {
 			c.Limit.Policies = append(c.Limit.Policies,
-				authapi.Policy{Name: name, By: []authapi.Dimension{authapi.ByKey}, Rule: apitest.Window(limits[name], 60), Shadow: true})
+				policy.Policy{Name: name, By: []policy.Dimension{policy.ByKey}, Rule: apitest.Window(limits[name], 60), Shadow: true})
 		}
 	})
 	keys, sent := []string{e.PutKey(nil, "events:read"), e.PutKey(nil, "events:read"), e.PutKey(nil, "events:read")}, [3]int64{}

@@ -13,6 +13,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -25,7 +27,7 @@ type shop struct {
 
 func ownedBy(owner string) func(*state.APIKey) { return func(k *state.APIKey) { k.Owner = owner } }
 
-func newShop(t *testing.T, change func(c *authapi.Config, month *authapi.Policy)) *shop {
+func newShop(t *testing.T, change func(c *authapi.Config, month *policy.Policy)) *shop {
 	up := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		status, _ := strconv.Atoi(r.FormValue("status"))
 		w.Header().Set("X-Cost", "7")
@@ -36,15 +38,15 @@ func newShop(t *testing.T, change func(c *authapi.Config, month *authapi.Policy)
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
 		apitest.TrustLoopback(c)
 		c.Limit.APIKey, c.Limit.Plans = apitest.Rule(100), map[string]limiter.Rule{"pro": apitest.Rule(1000)}
-		c.Routes = []authapi.Route{
-			{Name: "geo", PathPrefix: "/geo", Upstream: up.URL, Rules: []authapi.RouteRule{
+		c.Routes = []route.Route{
+			{Name: "geo", PathPrefix: "/geo", Upstream: up.URL, Rules: []route.RouteRule{
 				{Methods: []string{"GET", "POST"}, Cost: 10}, {Methods: []string{"PUT"}, Cost: 10, Plans: []string{"pro"}},
 				{Methods: []string{"DELETE"}, Free: true},
 			}},
 			// The upstream speaks no TLS, so it gets no request.
 			{Name: "down", PathPrefix: "/down", Upstream: "https://" + up.Listener.Addr().String()},
 		}
-		month := apitest.PolicyBy("month", apitest.Monthly(40), authapi.ByOwner)
+		month := apitest.PolicyBy("month", apitest.Monthly(40), policy.ByOwner)
 		month.Routes, month.PlanLimits = []string{"geo", "down"}, map[string]int64{"pro": 400}
 		if change != nil {
 			change(c, &month)
@@ -77,7 +79,7 @@ func last(list any) any { return list.([]any)[len(list.([]any))-1] }
 func TestSpending_ADeniedRequestNeverTakesAQuota(t *testing.T) {
 	t.Parallel()
 	limits := new(provisional)
-	s := newShop(t, func(c *authapi.Config, _ *authapi.Policy) { limits.Limiter, c.Limits = apitest.UseLog(t, c), limits })
+	s := newShop(t, func(c *authapi.Config, _ *policy.Policy) { limits.Limiter, c.Limits = apitest.UseLog(t, c), limits })
 	s.WantEveryWay("without the plan", s.EveryWay("PUT", "/geo", "X-API-Key", s.key), 403, "forbidden")
 	s.want("PATCH /geo", 405, "api_key=49 month=40")
 	s.want("GET /geo", 200, "api_key=39 month=30")
@@ -95,7 +97,7 @@ func TestSpending_ADeniedRequestNeverTakesAQuota(t *testing.T) {
 
 func TestSpending_DeniedRequestsAreBoundedWithoutARate(t *testing.T) {
 	t.Parallel()
-	s := newShop(t, func(c *authapi.Config, _ *authapi.Policy) { c.Limit.APIKey = apitest.Monthly(20) })
+	s := newShop(t, func(c *authapi.Config, _ *policy.Policy) { c.Limit.APIKey = apitest.Monthly(20) })
 	for range 100 {
 		if a := s.Send("PUT", "/geo", s.key, nil); a.Status != 403 || a.Header.Get("X-RateLimit-Remaining") != "20" {
 			t.Fatalf("%d %v", a.Status, a.Header)
@@ -108,7 +110,7 @@ func TestSpending_DeniedRequestsAreBoundedWithoutARate(t *testing.T) {
 
 func TestSpending_WrongCredentialsSpendAQuotaByAddress(t *testing.T) {
 	t.Parallel()
-	s := newShop(t, func(c *authapi.Config, _ *authapi.Policy) { c.Limit.Anonymous = apitest.Monthly(1) })
+	s := newShop(t, func(c *authapi.Config, _ *policy.Policy) { c.Limit.Anonymous = apitest.Monthly(1) })
 	s.key = "wrong"
 	s.want("GET /geo", 401, "anonymous=0")
 	s.want("GET /geo", 429, "anonymous=0")
@@ -116,7 +118,7 @@ func TestSpending_WrongCredentialsSpendAQuotaByAddress(t *testing.T) {
 
 func TestSpending_TheInvoiceIsWhatWasServed(t *testing.T) {
 	t.Parallel()
-	s := newShop(t, func(_ *authapi.Config, month *authapi.Policy) { month.Refund = []string{"5xx", "429"} })
+	s := newShop(t, func(_ *authapi.Config, month *policy.Policy) { month.Refund = []string{"5xx", "429"} })
 	s.want("GET /down", 502, "api_key=99 month=40")
 	s.want("GET /geo?status=503", 503, "api_key=89 month=40")
 	s.want("GET /geo?status=429", 429, "api_key=79 month=40")
@@ -134,7 +136,7 @@ func TestSpending_TheInvoiceIsWhatWasServed(t *testing.T) {
 
 func TestSpending_OfAPricedPolicy(t *testing.T) {
 	t.Parallel()
-	s := newShop(t, func(_ *authapi.Config, month *authapi.Policy) {
+	s := newShop(t, func(_ *authapi.Config, month *policy.Policy) {
 		month.Cost, month.Hold = authapi.CostSource{Header: "X-Cost"}, 20
 		month.Refund, month.Methods = []string{"5xx"}, []string{"POST", "PUT", "DELETE"}
 	})
@@ -149,7 +151,7 @@ func TestSpending_OfAPricedPolicy(t *testing.T) {
 
 func TestSpending_MethodsAreThoseOfTheDescribedRequest(t *testing.T) {
 	t.Parallel()
-	s := newShop(t, func(_ *authapi.Config, month *authapi.Policy) { month.Methods = []string{"GET"} })
+	s := newShop(t, func(_ *authapi.Config, month *policy.Policy) { month.Methods = []string{"GET"} })
 	s.WantEveryWay("POST", s.EveryWay("POST", "/geo", "X-API-Key", s.key), 200, "")
 	s.WantLeft(s.Described("HEAD", "/geo", "X-API-Key", s.key), 200, "api_key=40 month=30")
 }
@@ -195,7 +197,7 @@ func (p *provisional) Settle(paid *limiter.Charge, cost int64) {
 func TestSpending_EachProvisionalChargeEndsOnce(t *testing.T) {
 	t.Parallel()
 	limits := new(provisional)
-	s := newShop(t, func(c *authapi.Config, month *authapi.Policy) {
+	s := newShop(t, func(c *authapi.Config, month *policy.Policy) {
 		limits.Limiter, c.Limits = apitest.UseLog(t, c), limits
 		month.Rule, month.Refund = apitest.Daily(1000), []string{"5xx"}
 		tokens := *month

@@ -7,6 +7,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
 	"sluice/raftfsm/state"
 )
 
@@ -22,7 +23,7 @@ func (s *shop) wantMonth(limit int64, source string) {
 	apitest.WantFields(s.T, last(s.usage("")["quotas"]), object{"policy": "month", "limit": float64(limit)})
 	for _, text := range []string{"owner:org_1:acme", s.key} {
 		subject, err := s.Server.Subject(text)
-		if !slices.ContainsFunc(subject.Buckets, func(b authapi.SubjectBucket) bool {
+		if !slices.ContainsFunc(subject.Buckets, func(b policy.SubjectBucket) bool {
 			return b.Policy == "month" && b.Rule.Limit == limit && b.Source == source
 		}) {
 			s.T.Errorf("got %+v, %v; want a month of %d from %q", subject, err, limit, source)
@@ -32,13 +33,13 @@ func (s *shop) wantMonth(limit int64, source string) {
 
 func TestTerms_AnotherPlanKeepsWhatWasSpent(t *testing.T) {
 	t.Parallel()
-	s := newShop(t, func(c *authapi.Config, _ *authapi.Policy) {
+	s := newShop(t, func(c *authapi.Config, _ *policy.Policy) {
 		// The seller's own quota does not follow the plans that it gives.
-		all := apitest.PolicyBy("all", apitest.Monthly(500), authapi.ByOrganization)
+		all := apitest.PolicyBy("all", apitest.Monthly(500), policy.ByOrganization)
 		all.PlanLimits = map[string]int64{"pro": 9000}
-		extra := apitest.PolicyBy("extra", apitest.Rule(70), authapi.ByKey)
+		extra := apitest.PolicyBy("extra", apitest.Rule(70), policy.ByKey)
 		extra.Plans = []string{"pro"}
-		c.Limit.Policies = []authapi.Policy{all, extra}
+		c.Limit.Policies = []policy.Policy{all, extra}
 	})
 	wantPlan := func(a apitest.Answer, plan string) {
 		t.Helper()
@@ -81,8 +82,8 @@ func TestTerms_OverridesEnd(t *testing.T) {
 
 func TestTerms_AnOrganizationsOverrideCountsForItsMembers(t *testing.T) {
 	t.Parallel()
-	s := newShop(t, func(c *authapi.Config, month *authapi.Policy) {
-		c.Limit.User, month.By = apitest.Rule(100), []authapi.Dimension{authapi.ByOrganization}
+	s := newShop(t, func(c *authapi.Config, month *policy.Policy) {
+		c.Limit.User, month.By = apitest.Rule(100), []policy.Dimension{policy.ByOrganization}
 	})
 	p := s.Register()
 	s.Cluster.PutOrganization(state.Organization{ID: p.Org, CreatedAt: 1, Overrides: state.NewOverrides(state.Override{Policy: "month", Limit: 90})})

@@ -11,13 +11,15 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/explain"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
 
-type when = map[authapi.Dimension][]string
+type when = map[policy.Dimension][]string
 
-func policyWhen(name string, rule limiter.Rule, conditions when, by ...authapi.Dimension) authapi.Policy {
+func policyWhen(name string, rule limiter.Rule, conditions when, by ...policy.Dimension) policy.Policy {
 	p := apitest.PolicyBy(name, rule, by...)
 	p.When = conditions
 	return p
@@ -26,7 +28,7 @@ func policyWhen(name string, rule limiter.Rule, conditions when, by ...authapi.D
 var renders = when{"json:method": {"tools/call"}, "json:params.name": {"render", "draw*"}}
 
 // startTools starts a gateway whose upstream returns the body that it gets.
-func startTools(t *testing.T, change func(*authapi.Config), policies ...authapi.Policy) (e *apitest.API, key string) {
+func startTools(t *testing.T, change func(*authapi.Config), policies ...policy.Policy) (e *apitest.API, key string) {
 	up := apitest.StartUpstream(t, func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		w.Write(body)
@@ -35,8 +37,8 @@ func startTools(t *testing.T, change func(*authapi.Config), policies ...authapi.
 		apitest.TrustLoopback(c)
 		apitest.UseQuotas(t, c)
 		c.Limit.APIKey = apitest.Rule(1000)
-		rules := []authapi.RouteRule{{Methods: []string{"*"}, Scopes: []string{"events:write"}}}
-		c.Routes = []authapi.Route{{Name: "app", PathPrefix: "/", Upstream: up, MaxBodyBytes: 1 << 20, WebSocket: true, Rules: rules}}
+		rules := []route.RouteRule{{Methods: []string{"*"}, Scopes: []string{"events:write"}}}
+		c.Routes = []route.Route{{Name: "app", PathPrefix: "/", Upstream: up, MaxBodyBytes: 1 << 20, WebSocket: true, Rules: rules}}
 		c.Limit.Policies = policies
 		if change != nil {
 			change(c)
@@ -52,7 +54,7 @@ func toolCall(name string, padding int) string {
 func TestWhen_SelectsRatesAndQuotas(t *testing.T) {
 	t.Parallel()
 	for _, rule := range []limiter.Rule{apitest.Rule(4), apitest.Monthly(4)} {
-		e, key := startTools(t, nil, policyWhen("renders", rule, renders, authapi.ByKey))
+		e, key := startTools(t, nil, policyWhen("renders", rule, renders, policy.ByKey))
 		send := func(body string, status int) {
 			t.Helper()
 			if a := e.Do("POST", "/mcp", body, "X-API-Key", key); a.Status != status || status == 200 && a.Body != body {
@@ -132,7 +134,7 @@ func TestWhen_SpellingsOfAValueShareACounter(t *testing.T) {
 
 func TestWhen_BodiesInChunksAndAfterContinue(t *testing.T) {
 	t.Parallel()
-	e, key := startTools(t, nil, policyWhen("renders", apitest.Rule(1), renders, authapi.ByKey))
+	e, key := startTools(t, nil, policyWhen("renders", apitest.Rule(1), renders, policy.ByKey))
 	head := "POST / HTTP/1.1\r\nHost: a\r\nConnection: close\r\nX-API-Key: " + key + "\r\n"
 	chunked := func(body string) string {
 		return fmt.Sprintf("%sTransfer-Encoding: chunked\r\n\r\n9\r\n%s\r\n%x\r\n%s\r\n0\r\n\r\n", head, body[:9], len(body)-9, body[9:])
@@ -153,10 +155,10 @@ func TestWhen_BodiesInChunksAndAfterContinue(t *testing.T) {
 
 func TestWhen_WhatIsUnseenIsNotAbsent(t *testing.T) {
 	t.Parallel()
-	for what, statuses := range map[authapi.Dimension][3]int{ // at the gateway, at a proxy's check, and at that with the header
+	for what, statuses := range map[policy.Dimension][3]int{ // at the gateway, at a proxy's check, and at that with the header
 		"json:a": {200, 403, 403}, "query:a": {200, 200, 200}, "header:X-A": {200, 403, 200}, "header:X-Auth-Plan": {200, 200, 200},
 	} {
-		e, key := startTools(t, nil, policyWhen("some", apitest.Rule(0), when{what: {"1"}}, authapi.ByKey))
+		e, key := startTools(t, nil, policyWhen("some", apitest.Rule(0), when{what: {"1"}}, policy.ByKey))
 		for i, headers := range [][]string{{"X-API-Key", key}, {"X-API-Key", key, "X-A", "2"}} {
 			for way, a := range e.EveryWay("GET", "/", headers...) {
 				want := statuses[1+i]
@@ -190,7 +192,7 @@ func TestWhen_WhatIsUnseenIsNotAbsent(t *testing.T) {
 
 func TestWhen_AClientCannotChooseItsHostAtACheck(t *testing.T) {
 	t.Parallel()
-	e, key := startTools(t, nil, policyWhen("trial", apitest.Rule(50), when{"host": {"Trial.example"}}, authapi.ByKey))
+	e, key := startTools(t, nil, policyWhen("trial", apitest.Rule(50), when{"host": {"Trial.example"}}, policy.ByKey))
 	for _, test := range []struct {
 		host, site string
 		status     int
@@ -208,9 +210,9 @@ func TestWhen_AClientCannotChooseItsHostAtACheck(t *testing.T) {
 
 func TestWhen_OtherRequestsKeepTheBasicLimit(t *testing.T) {
 	t.Parallel()
-	var policies []authapi.Policy
+	var policies []policy.Policy
 	for i := range 20 { // more than may count one request
-		policies = append(policies, policyWhen(fmt.Sprint("model-", i), apitest.Rule(50), when{"json:model": {fmt.Sprint(i)}}, authapi.ByOrganization))
+		policies = append(policies, policyWhen(fmt.Sprint("model-", i), apitest.Rule(50), when{"json:model": {fmt.Sprint(i)}}, policy.ByOrganization))
 	}
 	e, key := startTools(t, func(c *authapi.Config) { c.Routes[0].NoBasicLimit = true }, policies...)
 	e.WantLeft(e.Do("POST", "/", `{"model":19}`, "X-API-Key", key), 200, "model-19=49")
@@ -220,7 +222,7 @@ func TestWhen_OtherRequestsKeepTheBasicLimit(t *testing.T) {
 
 func TestWhen_ValuesAreNamed(t *testing.T) {
 	t.Parallel()
-	e, _ := startTools(t, nil, apitest.PolicyBy("each", apitest.Rule(1), authapi.ByKey, "json:model"), apitest.PolicyBy("pages", apitest.Rule(9), "header:Cookie"))
+	e, _ := startTools(t, nil, apitest.PolicyBy("each", apitest.Rule(1), policy.ByKey, "json:model"), apitest.PolicyBy("pages", apitest.Rule(9), "header:Cookie"))
 	var id string
 	key := e.PutKey(func(k *state.APIKey) { id = k.ID }, "events:write")
 	for _, status := range []int{200, 429} {

@@ -4,14 +4,14 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi"
+	"sluice/authapi/policy"
 	"sluice/raftfsm/state"
 )
 
 // Each command is dated on one day, and reaches the log two days later.
 func TestDates_ACommandWaitsForTheRefill(t *testing.T) {
 	t.Parallel()
-	s := openShop(t, authapi.ByOwner)
+	s := openShop(t, policy.ByOwner)
 	daily := object{"amount": 1000, "window": "day"}
 	balance := "/balances/" + idOf(s.call("POST", "/balances", object{"policy": "credits", "owner": "acme", "refill": daily}, 201))
 	delay := func(command uint16) { s.Cluster.BeforeNext(command, func() { s.Clock.Advance(48 * time.Hour) }) }
@@ -43,7 +43,7 @@ func TestDates_ACommandWaitsForTheRefill(t *testing.T) {
 // The refill pays a debt, so the balance is empty in every period.
 func TestDates_ADeletionWaitsToo(t *testing.T) {
 	t.Parallel()
-	s := openShop(t, authapi.ByOwner)
+	s := openShop(t, policy.ByOwner)
 	daily := object{"amount": 1000, "window": "day"}
 	balance := "/balances/" + idOf(s.call("POST", "/balances", object{"policy": "credits", "owner": "acme", "refill": daily}, 201))
 	s.call("DELETE", balance, nil, 409)

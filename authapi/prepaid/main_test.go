@@ -19,10 +19,10 @@ type shop struct {
 	backend string
 }
 
-func openShop(t *testing.T, by authapi.Dimension, resources ...string) *shop {
+func openShop(t *testing.T, by policy.Dimension, resources ...string) *shop {
 	return openShopWith(t, func(c *authapi.Config) {
 		c.ScopeResources = resources
-		c.Limit.Policies = []authapi.Policy{apitest.Balance("credits", by), apitest.Balance("jobs", policy.ByCheck)}
+		c.Limit.Policies = []policy.Policy{apitest.Balance("credits", by), apitest.Balance("jobs", policy.ByCheck)}
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
 	"sluice/limiter/quota"
 )
 
@@ -17,7 +18,7 @@ func (s *shop) wantOwnBalances(key string, want int) {
 
 func TestReach_OfATestKey(t *testing.T) {
 	t.Parallel()
-	s := openShop(t, authapi.ByOwner)
+	s := openShop(t, policy.ByOwner)
 	balance, _ := s.funded("owner", "acme")
 	ci := s.key(object{"environment": "test"})
 	acmes := s.KeyWith(s.ada.Token, s.ada.Org, object{"environment": "test", "owner": "acme"})
@@ -42,7 +43,7 @@ func TestReach_ATestBalanceIsOpenToTestKeys(t *testing.T) {
 	t.Parallel()
 	s := &shop{API: apitest.StartAccounts(t, func(c *authapi.Config) {
 		apitest.UseLog(t, c)
-		c.Limit.Policies = []authapi.Policy{apitest.Balance("play", authapi.ByOwner)}
+		c.Limit.Policies = []policy.Policy{apitest.Balance("play", policy.ByOwner)}
 		c.Limit.Policies[0].Environments = []string{"test"}
 	})}
 	s.ada = s.Register()
@@ -55,7 +56,7 @@ func TestReach_ATestBalanceIsOpenToTestKeys(t *testing.T) {
 
 func TestReach_OfACustomersKey(t *testing.T) {
 	t.Parallel()
-	s := openShop(t, authapi.ByOrganization)
+	s := openShop(t, policy.ByOrganization)
 	s.Grant(quota.BalanceName{Organization: s.ada.Org, Policy: "credits", By: quota.ByOrganization}, 100)
 	customer := s.key(object{"owner": "acme"})
 	s.wantOwnBalances(s.backend, 1)

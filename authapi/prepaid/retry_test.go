@@ -10,6 +10,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/cluster"
+	"sluice/authapi/policy"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
@@ -28,8 +29,8 @@ func atBothEndpoints(t *testing.T, test func(*testing.T, *retryShop)) {
 		t.Run(endpoint, func(t *testing.T) {
 			t.Parallel()
 			s := &retryShop{shop: openShopWith(t, func(c *authapi.Config) {
-				rate := apitest.PolicyBy("rate", apitest.Window(2, 3600), authapi.ByOwner)
-				c.Limit.Policies = []authapi.Policy{apitest.Balance("credits", authapi.ByOwner), rate}
+				rate := apitest.PolicyBy("rate", apitest.Window(2, 3600), policy.ByOwner)
+				c.Limit.Policies = []policy.Policy{apitest.Balance("credits", policy.ByOwner), rate}
 			})}
 			s.balance, _ = s.funded("owner", "acme")
 			s.path, s.idField = s.balance+"/holds", "id"

@@ -6,6 +6,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
 	"sluice/limiter/quota"
 )
 
@@ -13,7 +14,7 @@ func TestCheck_Balance(t *testing.T) {
 	t.Parallel()
 	e := apitest.Start(t, func(c *authapi.Config) {
 		apitest.UseLog(t, c)
-		c.Limit.Policies = []authapi.Policy{apitest.Balance("credits", authapi.ByCheck), apitest.Balance("requests", authapi.ByOrganization)}
+		c.Limit.Policies = []policy.Policy{apitest.Balance("credits", policy.ByCheck), apitest.Balance("requests", policy.ByOrganization)}
 	})
 	key := e.PutKey(nil, "*")
 	name := quota.BalanceName{Organization: "org_1", Policy: "credits", By: quota.ByCheck, Subject: "a"}
@@ -47,7 +48,7 @@ func TestCheck_StatesItsJudgement(t *testing.T) {
 	t.Parallel()
 	e := apitest.Start(t, func(c *authapi.Config) {
 		apitest.UseLog(t, c)
-		c.Limit.Policies = []authapi.Policy{apitest.Balance("credits", authapi.ByCheck)}
+		c.Limit.Policies = []policy.Policy{apitest.Balance("credits", policy.ByCheck)}
 	})
 	key := e.PutKey(nil, "*")
 	e.Grant(quota.BalanceName{Organization: "org_1", Policy: "credits", By: quota.ByCheck, Subject: "a"}, 100)

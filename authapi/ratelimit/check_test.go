@@ -12,6 +12,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -44,9 +45,9 @@ func verdictOf(t *testing.T, o object) verdict {
 func newChecks(t *testing.T, change func(*authapi.Config)) (*apitest.API, string) {
 	t.Helper()
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
-		c.Limit.Policies = []authapi.Policy{
-			{Name: "logins", By: []authapi.Dimension{authapi.ByCheck}, Rule: apitest.Window(2, 60)},
-			{Name: "everybody", By: []authapi.Dimension{authapi.ByAddress}, Rule: apitest.Rule(1e6)},
+		c.Limit.Policies = []policy.Policy{
+			{Name: "logins", By: []policy.Dimension{policy.ByCheck}, Rule: apitest.Window(2, 60)},
+			{Name: "everybody", By: []policy.Dimension{policy.ByAddress}, Rule: apitest.Rule(1e6)},
 		}
 		if change != nil {
 			change(c)
@@ -356,7 +357,7 @@ func TestCheck_UndecidedGivesAllBack(t *testing.T) {
 
 // undecidedFor cannot decide about one bucket.
 type undecidedFor struct {
-	authapi.Limits
+	policy.Limits
 	bucket *atomic.Pointer[limiter.BucketID]
 }
 

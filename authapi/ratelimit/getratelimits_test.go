@@ -19,6 +19,7 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/gubernatorpb"
 	"sluice/authapi/internal/testhook"
+	"sluice/authapi/ratelimit"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -144,7 +145,7 @@ func TestGetRateLimits_Malformed(t *testing.T) {
 		{"two bodies", `{"requests":[` + good + `]}{}`, 400, "invalid_json", ""},
 		{"no UTF-8", "{\"requests\":[{\"name\":\"\xff\"}]}", 400, "invalid_json", ""},
 		{"too deep", strings.Repeat(`{"requests":[`, 40), 400, "invalid_json", "nested"},
-		{"too many", `{"requests":[` + strings.Repeat("{},", authapi.MaxGubernatorRequests) + `{}]}`, 422, "invalid_input", ""},
+		{"too many", `{"requests":[` + strings.Repeat("{},", ratelimit.MaxGubernatorRequests) + `{}]}`, 422, "invalid_input", ""},
 		{"a body too long", `{"requests":[{"name":"` + strings.Repeat("x", 65<<10) + `"}]}`, 413, "body_too_large", ""},
 	} {
 		a := e.Do("POST", gubernatorPath, tt.body, "X-API-Key", key, "Content-Type", "application/json")
@@ -216,7 +217,7 @@ func TestGetRateLimits_DrainsAndResets(t *testing.T) {
 	if refused != 11 {
 		t.Errorf("%d of 20 resets in a second refused, want 11 after the one before", refused)
 	}
-	e.Cluster.SetUnavailable(authapi.ErrUnavailable)
+	e.Cluster.SetUnavailable(state.ErrUnavailable)
 	e.Clock.Advance(2 * time.Second)
 	if _, _, problem := ask(1, 8); !strings.Contains(problem, "cannot decide now") {
 		t.Errorf("without a leader: error %q", problem)

@@ -6,6 +6,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
 	"sluice/raftfsm/state"
 )
 
@@ -48,7 +49,7 @@ func TestGiveBack_Refusals(t *testing.T) {
 	t.Parallel()
 	e, checker := newChecks(t, func(c *authapi.Config) {
 		apitest.UseLog(t, c)
-		c.Limit.Policies = append(c.Limit.Policies, apitest.Balance("credits", authapi.ByCheck))
+		c.Limit.Policies = append(c.Limit.Policies, apitest.Balance("credits", policy.ByCheck))
 	})
 	key, customer := e.PutKey(nil, "limits:reset"), e.PutKey(func(k *state.APIKey) { k.Owner = "acme" }, "*")
 	rate := object{"key": "ada", "policy": "logins"}

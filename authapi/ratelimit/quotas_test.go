@@ -10,14 +10,16 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest"
+	"sluice/authapi/policy"
+	"sluice/authapi/ratelimit"
 	"sluice/limiter"
 )
 
 func newQuotaChecks(t *testing.T) (e *apitest.API, quotas *authtest.Quotas, key string) {
 	e, key = newChecks(t, func(c *authapi.Config) {
 		quotas = apitest.UseQuotas(t, c)
-		c.Limit.Policies = []authapi.Policy{apitest.PolicyBy("sold", apitest.Monthly(5), authapi.ByDescriptor)}
-		c.Limit.Descriptors = []authapi.DescriptorRule{{Domain: "d", Entries: []authapi.DescriptorEntry{{Key: "k"}}, Policy: "sold"}}
+		c.Limit.Policies = []policy.Policy{apitest.PolicyBy("sold", apitest.Monthly(5), policy.ByDescriptor)}
+		c.Limit.Descriptors = []policy.DescriptorRule{{Domain: "d", Entries: []policy.DescriptorEntry{{Key: "k"}}, Policy: "sold"}}
 	})
 	return e, quotas, key
 }
@@ -82,7 +84,7 @@ func TestQuota_PostponedIsNotUsedUp(t *testing.T) {
 	if hit.Status != "OVER_LIMIT" || hit.Remaining != "5" || hit.ResetTime != strconv.FormatInt(e.Clock.Now().UnixMilli()+1000, 10) {
 		t.Errorf("Gubernator: %+v, want 5 left and a reset in a second", hit)
 	}
-	statuses, over, err := e.Server.LimitDescriptors("d", []authapi.Descriptor{{Entries: []authapi.DescriptorEntry{{Key: "k", Value: "v"}}, Cost: 2}})
+	statuses, over, err := e.Server.LimitDescriptors("d", []ratelimit.Descriptor{{Entries: []policy.DescriptorEntry{{Key: "k", Value: "v"}}, Cost: 2}})
 	if err != nil || !over || statuses[0].Remaining != 5 || statuses[0].UntilReset != time.Second {
 		t.Errorf("descriptor: %+v, %v, %v; want 5 left and a reset in a second", statuses, over, err)
 	}

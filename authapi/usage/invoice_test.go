@@ -12,6 +12,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/usage"
 	"sluice/authapi/usage/meter"
 	"sluice/raftfsm/state"
@@ -46,11 +48,11 @@ func TestUsage_UnitsByRouteAndTag(t *testing.T) {
 	t.Parallel()
 	u := apitest.StartMetered(t, func(cfg *authapi.Config) {
 		upstream := apitest.RawUpstream(t, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
-		cfg.Routes = []authapi.Route{
-			{Name: "map", PathPrefix: "/map", Upstream: upstream, Rules: []authapi.RouteRule{{Methods: []string{"GET"}, Cost: 5}}},
-			{Name: "page", PathPrefix: "/page", Upstream: upstream, Rules: []authapi.RouteRule{{Methods: []string{"GET"}}}},
+		cfg.Routes = []route.Route{
+			{Name: "map", PathPrefix: "/map", Upstream: upstream, Rules: []route.RouteRule{{Methods: []string{"GET"}, Cost: 5}}},
+			{Name: "page", PathPrefix: "/page", Upstream: upstream, Rules: []route.RouteRule{{Methods: []string{"GET"}}}},
 		}
-		cfg.Limit.Policies = []authapi.Policy{{Name: "maps", Rule: apitest.Rule(15), By: []authapi.Dimension{"owner"}, Routes: []string{"map"}}}
+		cfg.Limit.Policies = []policy.Policy{{Name: "maps", Rule: apitest.Rule(15), By: []policy.Dimension{"owner"}, Routes: []string{"map"}}}
 	})
 	key := apitest.SecretOf(u.KeyWith(u.Ada.Token, u.Ada.Org, object{"owner": "acme"}))
 	backend := apitest.SecretOf(u.CreateKey(u.Ada.Token, u.Ada.Org, "*"))

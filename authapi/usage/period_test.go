@@ -73,7 +73,7 @@ func TestList(t *testing.T) {
 	u := apitest.StartMetered(t, func(cfg *authapi.Config) {
 		source.Limits, cfg.Limits = cfg.Limits, source
 		// Since the periods were stored, one policy was removed. The other is no longer enforced, and has lost its calendar window.
-		cfg.Limit.Policies = []authapi.Policy{{Name: "month", By: []authapi.Dimension{authapi.ByOwner}, Rule: apitest.Rule(9), Shadow: true}}
+		cfg.Limit.Policies = []policy.Policy{{Name: "month", By: []policy.Dimension{policy.ByOwner}, Rule: apitest.Rule(9), Shadow: true}}
 	})
 	var many []string
 	for i := range 700 {

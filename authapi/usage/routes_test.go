@@ -6,13 +6,14 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/route"
 )
 
 func TestRoutes_GoBeforeAGatewayRoute(t *testing.T) {
 	t.Parallel()
 	u := apitest.StartMetered(t, func(cfg *authapi.Config) {
 		up := apitest.RawUpstream(t, "HTTP/1.1 202 Accepted\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
-		cfg.Routes = []authapi.Route{{Name: "app", PathPrefix: "/", Upstream: up}}
+		cfg.Routes = []route.Route{{Name: "app", PathPrefix: "/", Upstream: up}}
 	})
 	key, report := u.CreateKey(u.Ada.Token, u.Ada.Org, "*")["key"].(string), apitest.OrganizationsPath+u.Ada.Org+"/usage"
 	for path, status := range map[string]int{report: 200, report + "/periods?unknown=1": 422, "/api/v1/auth/usage": 200} {

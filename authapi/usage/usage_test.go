@@ -17,6 +17,9 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/authapi/edge"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/usage"
 	"sluice/authapi/usage/meter"
 	"sluice/authapi/web"
@@ -27,12 +30,12 @@ func TestUsage_EveryWayIn(t *testing.T) {
 	t.Parallel()
 	u := apitest.StartMetered(t, func(cfg *authapi.Config) {
 		cfg.Limit.APIKey = apitest.Rule(7)
-		cfg.Routes = []authapi.Route{
+		cfg.Routes = []route.Route{
 			{Name: "up", PathPrefix: "/up", Upstream: apitest.RawUpstream(t, "HTTP/1.1 429 No\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")},
 			{Name: "broken", PathPrefix: "/broken", Upstream: apitest.RawUpstream(t, "nonsense\r\n\r\n")},
 		}
 		for i := range cfg.Routes {
-			cfg.Routes[i].Rules = []authapi.RouteRule{{Methods: []string{"GET"}, Scopes: []string{"events:read"}}}
+			cfg.Routes[i].Rules = []route.RouteRule{{Methods: []string{"GET"}, Scopes: []string{"events:read"}}}
 		}
 	})
 	made := u.CreateKey(u.Ada.Token, u.Ada.Org, "events:read")
@@ -49,7 +52,7 @@ func TestUsage_EveryWayIn(t *testing.T) {
 		t.Errorf("quotas after 5 of 7: %+v", q)
 	}
 	for _, status := range []int{200, 200, 429} {
-		d := authapi.Description{Method: "GET", Host: "example.com", Path: "/up", Headers: []web.HeaderPair{{Name: "x-api-key", Value: key}}}
+		d := edge.Description{Method: "GET", Host: "example.com", Path: "/up", Headers: []web.HeaderPair{{Name: "x-api-key", Value: key}}}
 		if a := u.Server.CheckDescribed(&d); a.Status != status {
 			t.Fatalf("described: %d, want %d", a.Status, status)
 		}
@@ -268,8 +271,8 @@ func TestUsage_SaysWhatIsMissing(t *testing.T) {
 func TestUsage_ShowsNoOtherOrganization(t *testing.T) {
 	t.Parallel()
 	u := apitest.StartMetered(t, func(cfg *authapi.Config) {
-		cfg.Routes = []authapi.Route{{Name: "all", PathPrefix: "/all", Rules: []authapi.RouteRule{{Methods: []string{"GET"}, Anonymous: true}}}}
-		cfg.Limit.Policies = []authapi.Policy{{Name: "everybody", Rule: apitest.Rule(1000), By: []authapi.Dimension{authapi.ByRoute}}}
+		cfg.Routes = []route.Route{{Name: "all", PathPrefix: "/all", Rules: []route.RouteRule{{Methods: []string{"GET"}, Anonymous: true}}}}
+		cfg.Limit.Policies = []policy.Policy{{Name: "everybody", Rule: apitest.Rule(1000), By: []policy.Dimension{policy.ByRoute}}}
 	})
 	stranger := u.Register()
 	own, foreign := u.CreateKey(u.Ada.Token, u.Ada.Org, "*"), u.CreateKey(stranger.Token, stranger.Org, "*")["id"].(string)

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"sluice/authapi"
+	"sluice/authapi/cluster"
 	"sluice/authapi/operator"
 	"sluice/node/admin/adminhttp"
 	"sluice/node/consensus"
@@ -44,7 +44,7 @@ func (a *Server) auditLog(r *http.Request) (operator.AuditPage, error) {
 }
 
 // refused asks all members for refused requests with an id. What a member that does not answer remembers is missing.
-func (a *Server) refused(ctx context.Context, id string) []authapi.AuditEntry {
+func (a *Server) refused(ctx context.Context, id string) []cluster.AuditEntry {
 	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
 	members := a.membership.Members()
@@ -65,10 +65,10 @@ func (a *Server) refused(ctx context.Context, id string) []authapi.AuditEntry {
 		})
 	}
 	wg.Wait()
-	var list []authapi.AuditEntry
+	var list []cluster.AuditEntry
 	for _, reply := range replies {
 		for _, text := range reply.Refused {
-			var entry authapi.AuditEntry
+			var entry cluster.AuditEntry
 			if json.Unmarshal(text, &entry) == nil {
 				list = append(list, entry)
 			}

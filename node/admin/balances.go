@@ -3,7 +3,7 @@ package admin
 import (
 	"context"
 
-	"sluice/authapi"
+	"sluice/authapi/policy"
 	"sluice/authapi/prepaid"
 	"sluice/limiter/quota"
 )
@@ -12,7 +12,7 @@ var _ prepaid.Nodes = (*Inquiry)(nil)
 
 // Views implements [prepaid.Nodes].
 func (a *Inquiry) Views(ctx context.Context, id quota.ID) (views []quota.View, all bool) {
-	answers := a.askExplain(ctx, &authapi.Subject{Buckets: []authapi.SubjectBucket{{Quota: id}}})
+	answers := a.askExplain(ctx, &policy.Subject{Buckets: []policy.SubjectBucket{{Quota: id}}})
 	for _, answer := range answers {
 		if v := answer.reply.Quota(0); answer.err == nil && v != nil {
 			views = append(views, *v)

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"sluice/authapi"
+	"sluice/authapi/operator"
 	"sluice/authapi/web"
 	"sluice/node/admin/adminhttp"
 	"sluice/node/membership"
@@ -27,7 +27,7 @@ const (
 // maxImports bounds the calls at a time, each of which holds its lines.
 const maxImports = 8
 
-var _ authapi.Export = (*raftfsm.Moment)(nil)
+var _ operator.Export = (*raftfsm.Moment)(nil)
 
 // export streams users, organizations, members and keys as of one moment.
 func (a *Server) export(w http.ResponseWriter, r *http.Request) error {
@@ -51,7 +51,7 @@ func (a *Server) export(w http.ResponseWriter, r *http.Request) error {
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		out := bufio.NewWriterSize(&patientWriter{w: w, control: http.NewResponseController(w), ctx: r.Context(), begun: &begun}, 64<<10)
-		return errors.Join(authapi.WriteExport(out, m), out.Flush())
+		return errors.Join(operator.WriteExport(out, m), out.Flush())
 	}()
 	switch {
 	case err == nil:
@@ -88,7 +88,7 @@ func (a *Server) importLines(w http.ResponseWriter, r *http.Request) error {
 	if dry {
 		err = a.replica.UpToDate(ctx)
 	}
-	var report authapi.ImportReport
+	var report operator.ImportReport
 	if err == nil {
 		report, err = a.api.Importer(adminhttp.Operator(r)).Import(ctx, body, first, dry)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/explain"
+	"sluice/authapi/policy"
 	refused "sluice/authapi/refusal"
 	"sluice/limiter"
 	"sluice/node/admin/internal/status"
@@ -90,8 +91,8 @@ func (a *Inquiry) Refusals(ctx context.Context, f refused.Filter) (found []refus
 }
 
 // Limits implements [explain.Nodes] for the first settings.MaxExplained buckets.
-func (a *Inquiry) Limits(ctx context.Context, buckets []authapi.SubjectBucket) []explain.Limit {
-	s := authapi.Subject{Buckets: slices.Clone(buckets[:min(len(buckets), settings.MaxExplained)])}
+func (a *Inquiry) Limits(ctx context.Context, buckets []policy.SubjectBucket) []explain.Limit {
+	s := policy.Subject{Buckets: slices.Clone(buckets[:min(len(buckets), settings.MaxExplained)])}
 	answers := a.askExplain(ctx, &s)
 	if learnRules(s.Buckets, answers) {
 		answers = a.askExplain(ctx, &s)
@@ -110,7 +111,7 @@ func (a *Inquiry) Limits(ctx context.Context, buckets []authapi.SubjectBucket) [
 }
 
 // learnRules gives each bucket without a rule that of a node which has its counters. It reports whether it has found any.
-func learnRules(buckets []authapi.SubjectBucket, answers []explainAnswer) (learned bool) {
+func learnRules(buckets []policy.SubjectBucket, answers []explainAnswer) (learned bool) {
 	for i := range buckets {
 		for _, answer := range answers {
 			if answer.err != nil || answer.reply.Buckets[i] == nil {

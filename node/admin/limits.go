@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"sluice/authapi"
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/limiter/quota"
@@ -107,7 +107,7 @@ func (a *Server) explainLimits(r *http.Request, q adminapi.LimitsQuery) (adminap
 }
 
 // limitsSubject is what callers see of a subject.
-func limitsSubject(s authapi.Subject) adminapi.LimitsSubject {
+func limitsSubject(s policy.Subject) adminapi.LimitsSubject {
 	return adminapi.LimitsSubject{Kind: s.Kind, ID: s.ID, OrganizationID: s.OrganizationID, Note: s.Note, Rejected: s.Rejected, Others: s.Others}
 }
 
@@ -119,7 +119,7 @@ type explainAnswer struct {
 
 // askBuckets asks all members for the state of the subject's buckets. A bucket's name does not reveal its rule. If only the name
 // is known, askBuckets takes the rule from a node that has the bucket, and asks again.
-func (a *Inquiry) askBuckets(ctx context.Context, s *authapi.Subject) ([]explainAnswer, error) {
+func (a *Inquiry) askBuckets(ctx context.Context, s *policy.Subject) ([]explainAnswer, error) {
 	answers := a.askExplain(ctx, s)
 	if s.Kind != subjectBucket {
 		return answers, nil
@@ -130,7 +130,7 @@ func (a *Inquiry) askBuckets(ctx context.Context, s *authapi.Subject) ([]explain
 	return nil, web.NewAdminProblem(http.StatusNotFound, "not_found", "no node that responds has counters of this bucket")
 }
 
-func (a *Inquiry) askExplain(ctx context.Context, s *authapi.Subject) []explainAnswer {
+func (a *Inquiry) askExplain(ctx context.Context, s *policy.Subject) []explainAnswer {
 	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
 	var req settings.ExplainRequest
@@ -157,7 +157,7 @@ func (a *Inquiry) askExplain(ctx context.Context, s *authapi.Subject) []explainA
 }
 
 // explainBucket puts the members' answers of the i-th bucket together.
-func explainBucket(b authapi.SubjectBucket, i int, answers []explainAnswer, account *rates.Account, names map[string]string) adminapi.PolicyExplained {
+func explainBucket(b policy.SubjectBucket, i int, answers []explainAnswer, account *rates.Account, names map[string]string) adminapi.PolicyExplained {
 	p := adminapi.PolicyExplained{
 		Policy: b.Policy, Route: b.Route, Source: b.Source, Shadow: b.Shadow, Shared: b.Shared, Bucket: hex.EncodeToString(b.Bucket[:]),
 		Limit: b.Rule.Limit, WindowSeconds: b.Rule.Length(), Algorithm: rates.AlgorithmName(b.Rule.Algorithm), Burst: b.Rule.Burst, Complete: true,
@@ -272,7 +272,7 @@ func (a *Server) resetLimits(r *http.Request, q adminapi.LimitsQuery) (adminapi.
 		return adminapi.LimitsReset{}, err
 	}
 	for _, b := range append(ofMail, a.api.GuardBuckets(r.Context(), s)...) {
-		if !slices.ContainsFunc(s.Buckets, func(have authapi.SubjectBucket) bool { return have.Bucket == b.Bucket }) {
+		if !slices.ContainsFunc(s.Buckets, func(have policy.SubjectBucket) bool { return have.Bucket == b.Bucket }) {
 			s.Buckets = append(s.Buckets, b)
 		}
 	}
@@ -320,11 +320,11 @@ func (a *Server) resetLimits(r *http.Request, q adminapi.LimitsQuery) (adminapi.
 
 // usableFilters returns the fields of a reset that can select among these buckets. An empty value of another field widens nothing:
 // an explanation shows "route": "" for a policy that does not count by route, and programs send that back.
-func usableFilters(buckets []authapi.SubjectBucket) (fields []string) {
-	if slices.ContainsFunc(buckets, func(b authapi.SubjectBucket) bool { return b.Policy != "" }) {
+func usableFilters(buckets []policy.SubjectBucket) (fields []string) {
+	if slices.ContainsFunc(buckets, func(b policy.SubjectBucket) bool { return b.Policy != "" }) {
 		fields = append(fields, "policy")
 	}
-	if slices.ContainsFunc(buckets, func(b authapi.SubjectBucket) bool { return b.Route != "" }) {
+	if slices.ContainsFunc(buckets, func(b policy.SubjectBucket) bool { return b.Route != "" }) {
 		fields = append(fields, "route")
 	}
 	return fields

@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"time"
 
-	"sluice/authapi"
 	"sluice/authapi/explain"
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/limiter/quota"
@@ -97,7 +97,7 @@ var errQuotaNotFound = web.NewAdminProblem(http.StatusNotFound, "not_found",
 // missesQuota reports whether a reset of a bucket that was given by name could leave a quota spent. A node knows a quota's bucket
 // only after a request, but its ledger may still have counters of that name from before the upgrade. A window that both rates and
 // quotas can have, such as a day, is suspect only while the upgrade matters.
-func missesQuota(b authapi.SubjectBucket, upgrading bool) bool {
+func missesQuota(b policy.SubjectBucket, upgrading bool) bool {
 	return b.Quota.IsZero() && b.Rule.IsQuota(upgrading)
 }
 

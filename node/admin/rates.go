@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi"
 	"sluice/authapi/explain"
 	"sluice/authapi/policy"
 	"sluice/limiter"
@@ -26,7 +25,7 @@ func (a *Server) restoreLimits(r *http.Request, in adminapi.LimitsRestore) (admi
 }
 
 // outOfReach returns a note for each bucket whose reset does not reach a share.
-func (a *Server) outOfReach(buckets []authapi.SubjectBucket) (notes []string) {
+func (a *Server) outOfReach(buckets []policy.SubjectBucket) (notes []string) {
 	account, names := a.inquiry.rates.Account(), a.membership.NodeNames()
 	for _, b := range buckets {
 		if account.Serves || !b.Quota.IsZero() && a.settings.Quotas() != nil {

@@ -9,9 +9,10 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi"
 	"sluice/authapi/cluster"
 	"sluice/authapi/explain"
+	"sluice/authapi/operator"
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/node/adminapi"
@@ -26,7 +27,7 @@ func invalidSubject(detail string) error {
 
 // subjectOf finds whom a query is about, and all that counts it. If the query's text names several subjects, it returns the one
 // that was refused last, and all of them as matches.
-func (a *Server) subjectOf(ctx context.Context, q adminapi.LimitsQuery) (s authapi.Subject, matches []explain.Match, err error) {
+func (a *Server) subjectOf(ctx context.Context, q adminapi.LimitsQuery) (s policy.Subject, matches []explain.Match, err error) {
 	switch {
 	case (q.Subject == "") == (q.KeySHA256 == ""):
 		err = invalidSubject("give either subject or key_sha256")
@@ -42,22 +43,22 @@ func (a *Server) subjectOf(ctx context.Context, q adminapi.LimitsQuery) (s autha
 		s, matches, err = a.subjectNamed(ctx, q.Subject)
 	}
 	switch {
-	case errors.Is(err, authapi.ErrSubject):
+	case errors.Is(err, operator.ErrSubject):
 		err = invalidSubject("subject names no key, owner, user, organization, address, bucket or remembered refusal; " +
 			"try an id (key_…, usr_…, org_…), owner:ORGANIZATION:OWNER, check:ORGANIZATION:KEY or descriptor:DOMAIN:KEY=VALUE; " +
 			"host:HOST, header:NAME=VALUE and path:NAME=VALUE need a policy that counts by them; " +
 			"a customer of another issuer is found only after a limit has refused it")
-	case errors.Is(err, authapi.ErrNoSubject):
+	case errors.Is(err, operator.ErrNoSubject):
 		err = web.NewAdminProblem(http.StatusNotFound, "not_found", "there is no such key, user or organization, or no such owner in it")
 	}
 	return s, matches, err
 }
 
 // subjectNamed searches for a text unless it is exact, like an id or an address.
-func (a *Server) subjectNamed(ctx context.Context, text string) (s authapi.Subject, matches []explain.Match, err error) {
+func (a *Server) subjectNamed(ctx context.Context, text string) (s policy.Subject, matches []explain.Match, err error) {
 	s, err = a.api.Subject(text)
 	isUserName := err == nil && s.Kind == cluster.KindUser && s.ID != text
-	if !isUserName && !errors.Is(err, authapi.ErrSubject) && !errors.Is(err, authapi.ErrNoSubject) {
+	if !isUserName && !errors.Is(err, operator.ErrSubject) && !errors.Is(err, operator.ErrNoSubject) {
 		return s, nil, err
 	}
 	switch found, err := a.api.FindSubjects(ctx, text); {
@@ -73,7 +74,7 @@ func (a *Server) subjectNamed(ctx context.Context, text string) (s authapi.Subje
 	}
 	// A bucket's name comes last, because the request ids of nginx have the same form.
 	if id, err := hex.DecodeString(text); err == nil && len(id) == len(limiter.BucketID{}) {
-		return authapi.Subject{Kind: subjectBucket, ID: hex.EncodeToString(id), Buckets: []authapi.SubjectBucket{{Bucket: limiter.BucketID(id)}}}, nil, nil
+		return policy.Subject{Kind: subjectBucket, ID: hex.EncodeToString(id), Buckets: []policy.SubjectBucket{{Bucket: limiter.BucketID(id)}}}, nil, nil
 	}
 	return s, nil, err
 }
@@ -89,11 +90,11 @@ func ambiguous(matches []explain.Match) error {
 
 // selectBuckets narrows a subject to the buckets that the query selects, and returns the rest. If the query names no policy, shared
 // says whether it selects the buckets that count others too.
-func selectBuckets(s *authapi.Subject, q adminapi.LimitsQuery, shared bool) (rest []authapi.SubjectBucket, err error) {
-	selected := func(b authapi.SubjectBucket) bool {
+func selectBuckets(s *policy.Subject, q adminapi.LimitsQuery, shared bool) (rest []policy.SubjectBucket, err error) {
+	selected := func(b policy.SubjectBucket) bool {
 		return (q.Route == "" || b.Route == q.Route) && (b.Policy == q.Policy || q.Policy == "" && (shared || !b.Shared))
 	}
-	other := func(b authapi.SubjectBucket) bool { return !selected(b) }
+	other := func(b policy.SubjectBucket) bool { return !selected(b) }
 	rest = slices.DeleteFunc(slices.Clone(s.Buckets), selected)
 	s.Buckets, s.Windowless = slices.DeleteFunc(s.Buckets, other), slices.DeleteFunc(s.Windowless, other)
 	switch {
@@ -109,7 +110,7 @@ func selectBuckets(s *authapi.Subject, q adminapi.LimitsQuery, shared bool) (res
 }
 
 // stillUsedUp returns a note for each bucket that a reset has left alone, and that refuses the next request.
-func (a *Server) stillUsedUp(ctx context.Context, buckets []authapi.SubjectBucket) (notes []string) {
+func (a *Server) stillUsedUp(ctx context.Context, buckets []policy.SubjectBucket) (notes []string) {
 	if len(buckets) == 0 {
 		return nil
 	}

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"sluice/authapi"
 	"sluice/authapi/cluster"
+	"sluice/authapi/operator"
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
 	"sluice/node/backupfile"
@@ -229,7 +229,7 @@ const restoreTimeout = 9 * time.Minute
 // Restore reads an unencrypted backup from body, checks it and brings it into the cluster. This node becomes the leader for
 // that. received is called once all of body was read. warn is called before anything changes, if settings differ or a member lacks space.
 // progress gets a few words about the current step.
-func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options RestoreOptions, body io.Reader, received func() error,
+func (sv *Service) Restore(ctx context.Context, by operator.Operator, options RestoreOptions, body io.Reader, received func() error,
 	warn, progress func(string)) (*adminapi.Restored, error) {
 	// Before the transfer, and again after it.
 	if err := sv.mayRestore(options); err != nil {

@@ -19,9 +19,12 @@ import (
 
 	"sluice/authapi/web"
 	"sluice/limiter/longtest"
-	"sluice/node"
 	"sluice/node/adminapi"
+	"sluice/node/config"
+	"sluice/node/consensus"
+	"sluice/node/membership/recovery"
 	"sluice/node/nodetest"
+	"sluice/node/tomlfile"
 	"sluice/raftfsm/state"
 )
 
@@ -64,7 +67,7 @@ func (r restorable) wantRestored(want bool) {
 // hasParts reports whether a member's log has a part of a backup after its first entry.
 func (r restorable) hasParts(member int) bool {
 	stored, _ := r.logs.Load(member)
-	log := stored.(node.LogStore)
+	log := stored.(consensus.LogStore)
 	first, _ := log.FirstIndex()
 	last, _ := log.LastIndex()
 	for entry := new(raft.Log); last > first && log.GetLog(last, entry) == nil; last-- {
@@ -120,7 +123,7 @@ func TestRestore_LosesItsLeader_Long(t *testing.T) {
 				leader, words := r.loseLeader(test.command, test.stored, r.restore)
 				wantWords(t, words, test.words)
 				if survivor := (leader + 1) % 3; test.recovered {
-					if _, err := node.Recover(r.Members[survivor].Config, node.RecoverOptions{Apply: true, Logger: slog.New(slog.DiscardHandler)}); err != nil {
+					if _, err := recovery.Recover(t.Context(), r.Members[survivor].Config, recovery.Options{Apply: true, Logger: slog.New(slog.DiscardHandler)}); err != nil {
 						t.Fatal(err)
 					}
 					r.Start(survivor)
@@ -268,8 +271,8 @@ func TestRestore_FailsIfTheMembersChange_Long(t *testing.T) {
 func TestRestore_IsReplayedByANodeThatJoins_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	r := withBackup(startHooked(t, 2, state.Level, func(cfg *node.Config) {
-		cfg.OnFailure, cfg.Raft.SnapshotInterval = "serve", node.Duration(nodetest.Stall)
+	r := withBackup(startHooked(t, 2, state.Level, func(cfg *config.Config) {
+		cfg.OnFailure, cfg.Raft.SnapshotInterval = "serve", tomlfile.Duration(nodetest.Stall)
 	}), 600)
 	var folders []string
 	for _, m := range r.Members {
@@ -298,7 +301,7 @@ func TestRestore_NeedsRoomOnAMajority_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	const critical = 256 << 20
-	r := withBackup(startHooked(t, 3, state.Level, func(cfg *node.Config) { cfg.Storage.LowFreeBytes = critical }), 600)
+	r := withBackup(startHooked(t, 3, state.Level, func(cfg *config.Config) { cfg.Storage.LowFreeBytes = critical }), 600)
 	leader, followers := r.Leader(), r.Followers()
 	leave := func(backups int64, members ...int) {
 		for _, i := range members {

@@ -8,9 +8,9 @@ import (
 
 	"sluice/authapi/usage"
 	"sluice/limiter/longtest"
-	"sluice/node"
 	"sluice/node/adminapi"
 	"sluice/node/nodetest"
+	"sluice/node/secret"
 	"sluice/raftfsm/state"
 )
 
@@ -49,7 +49,7 @@ func TestRestore_KeepsQuotasDebtsAndUsage_Long(t *testing.T) {
 
 func restoreQuotas(t *testing.T, nodes int) {
 	t.Parallel()
-	secret := nodetest.WithSecretsKey(node.Secret(node.NewSecret()))
+	secret := nodetest.WithSecretsKey(secret.Secret(secret.New()))
 	source, target := nodetest.Start(t, 2, secret), nodetest.Start(t, nodes, secret).Members[0]
 	for _, m := range append(source.Members, target) {
 		nodetest.WaitFor(t, "the level of quotas", func() error {

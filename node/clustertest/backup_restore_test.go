@@ -14,15 +14,17 @@ import (
 	"time"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
 	"sluice/node/backupfile"
+	"sluice/node/config"
 	"sluice/node/nodetest"
+	"sluice/node/secret"
+	"sluice/node/tomlfile"
 )
 
 func TestRestore_IntoAnotherCluster_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	key := node.Secret(node.NewSecret())
+	key := secret.Secret(secret.New())
 	source := nodetest.Start(t, 1, nodetest.WithSecretsKey(key))
 	anna := nodetest.SignUp(t, source.Members[0], "anna")
 	var apiKey struct{ Key, ID string }
@@ -80,9 +82,9 @@ func TestRestore_IntoAnotherCluster_Long(t *testing.T) {
 
 func TestRestore_IntoTheSameCluster(t *testing.T) {
 	t.Parallel()
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
-		cfg.Limits.Anonymous.Limit, cfg.Limits.Anonymous.Window = 30, node.Duration(31*24*time.Hour)
+		cfg.Limits.Anonymous.Limit, cfg.Limits.Anonymous.Window = 30, tomlfile.Duration(31*24*time.Hour)
 	}))
 	anna := nodetest.SignUp(t, c.Members[0], "anna")
 	first := nodetest.TakeBackup(t, c.Members[1], "")

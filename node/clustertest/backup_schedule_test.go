@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
 	"sluice/node/backupfile"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 )
 
@@ -32,7 +32,7 @@ func TestBackupSchedule(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "backups")
 	path, key := keyFile(t)
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		if i < 2 {
 			cfg.Backup.Dir, cfg.Backup.Keep, cfg.Backup.KeyFile = dir, 2, path
@@ -128,7 +128,7 @@ func TestBackupSchedule_CountsFailures(t *testing.T) {
 	if err := os.WriteFile(dir, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		cfg.Backup.Dir, cfg.Backup.KeyFile = dir, path
 	}))
@@ -151,7 +151,7 @@ func TestBackupSchedule_ClockWasAhead_Long(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "backups")
 	clocks, option := nodetest.Clocks(1)
 	path, _ := keyFile(t)
-	c := nodetest.New(t, 1, option, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.New(t, 1, option, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		cfg.Backup.Dir, cfg.Backup.Keep, cfg.Backup.KeyFile = dir, 1, path
 	}))
@@ -183,7 +183,7 @@ func TestBackupSchedule_KeepsAcrossIDs_Long(t *testing.T) {
 	t.Parallel()
 	shared := t.TempDir()
 	dirs := map[string]string{"node1": shared, "node2": shared, "node3": shared, "node4": t.TempDir(), "node5": t.TempDir()}
-	c := startLevelled(t, 5, func(cfg *node.Config) {
+	c := startLevelled(t, 5, func(cfg *config.Config) {
 		cfg.LeaveOnStop, cfg.Backup.Dir, cfg.Backup.Keep = true, dirs[cfg.Name], 2
 	})
 	ids := make([][]string, len(c.Members))

@@ -9,9 +9,10 @@ import (
 	"path/filepath"
 	"testing"
 
+	"sluice/authapi/web"
 	"sluice/limiter/longtest"
-	"sluice/node"
 	"sluice/node/backupfile"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 )
 
@@ -37,7 +38,7 @@ func TestAdminBackup_FromAnyNode_Long(t *testing.T) {
 	t.Parallel()
 	path, configured := keyFile(t)
 	_, asked := keyFile(t)
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		if i == 2 {
 			cfg.Backup.KeyFile = path
@@ -87,7 +88,7 @@ func TestAdminBackup_FromAnyNode_Long(t *testing.T) {
 	// Without a majority a node gives what it has only where that is asked for.
 	c.Stop(0)
 	c.Stop(1)
-	var problem node.AdminProblem
+	var problem web.AdminProblem
 	nodetest.Exchange(t, "GET", nodetest.AdminURL(c.Members[2])+"/backup", "", nil, &problem, http.StatusServiceUnavailable)
 	if problem.Code != "cluster_unavailable" {
 		t.Errorf("problem %+v", problem)

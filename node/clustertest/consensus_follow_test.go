@@ -15,6 +15,7 @@ import (
 
 	"sluice/limiter/longtest"
 	"sluice/node"
+	"sluice/node/consensus"
 	"sluice/node/nodetest"
 	"sluice/raftfsm/logstore"
 )
@@ -39,9 +40,9 @@ func registerAll(t *testing.T, n *node.Node, count int) {
 func TestFollow_AfterLogOfItsOwn_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	var logs [3]node.LogStore
+	var logs [3]consensus.LogStore
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.FrequentSnapshots), nodetest.WithOptions(func(i int) []node.Option {
-		return []node.Option{node.WithLogStore(func(log node.LogStore) node.LogStore { logs[i] = log; return log })}
+		return []node.Option{node.WithLogStore(func(log consensus.LogStore) consensus.LogStore { logs[i] = log; return log })}
 	}))
 	late := c.Followers()[0]
 	c.Stop(late)
@@ -114,7 +115,7 @@ func TestOpen_LogLost(t *testing.T) {
 	if err := os.RemoveAll(filepath.Join(c.Members[0].Dir, "raft")); err != nil {
 		t.Fatal(err)
 	}
-	if err := nodetest.WaitEnded(t, c.Start(0)); !errors.Is(err, node.ErrLogLost) {
+	if err := nodetest.WaitEnded(t, c.Start(0)); !errors.Is(err, consensus.ErrLogLost) {
 		t.Errorf("node without its log: %v, want ErrLogLost", err)
 	}
 }
@@ -173,7 +174,7 @@ func TestOpen_StateAheadOfTheLog(t *testing.T) {
 	nodetest.MustRegister(t, c.Members[0].Node, "anna")
 	c.Stop(0)
 	copyFile(older, log)
-	if err := nodetest.WaitEnded(t, c.Start(0)); !errors.Is(err, node.ErrLogLost) {
+	if err := nodetest.WaitEnded(t, c.Start(0)); !errors.Is(err, consensus.ErrLogLost) {
 		t.Errorf("node with an older log than its state: %v, want ErrLogLost", err)
 	}
 }

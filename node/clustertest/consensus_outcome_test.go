@@ -18,7 +18,10 @@ import (
 	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/adminapi"
+	"sluice/node/config"
+	"sluice/node/consensus"
 	"sluice/node/nodetest"
+	"sluice/node/secret"
 	"sluice/raftfsm/logstore"
 	"sluice/raftfsm/state"
 )
@@ -39,7 +42,7 @@ type hookedCluster struct {
 }
 
 type hookedLog struct {
-	node.LogStore
+	consensus.LogStore
 	cluster *hookedCluster
 	member  int
 }
@@ -61,19 +64,19 @@ func (l hookedLog) DeleteRange(first, last uint64) error {
 	return l.LogStore.DeleteRange(first, last)
 }
 
-var sharedKey = node.Secret(node.NewSecret())
+var sharedKey = secret.Secret(secret.New())
 
-func startHooked(t *testing.T, members int, level uint64, changes ...func(*node.Config)) *hookedCluster {
+func startHooked(t *testing.T, members int, level uint64, changes ...func(*config.Config)) *hookedCluster {
 	c := &hookedCluster{t: t, spaces: nodetest.NewSpaces(members + 1)}
 	c.level.Store(level)
-	c.Cluster = nodetest.Start(t, members, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c.Cluster = nodetest.Start(t, members, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		cfg.Secrets.Key = sharedKey
 		for _, change := range changes {
 			change(cfg)
 		}
 	}), nodetest.WithOptions(func(i int) []node.Option {
-		return append(c.spaces.Options(i), node.WithLevel(c.level.Load()), node.WithLogStore(func(inner node.LogStore) node.LogStore {
+		return append(c.spaces.Options(i), node.WithLevel(c.level.Load()), node.WithLogStore(func(inner consensus.LogStore) consensus.LogStore {
 			c.logs.Store(i, inner)
 			return hookedLog{inner, c, i}
 		}))
@@ -226,7 +229,7 @@ func TestOutcome_NoWriteIsDenied_Long(t *testing.T) {
 		for _, stored := range []bool{false, true} {
 			cases.Go(func() {
 				t.Run(fmt.Sprintf("%s, committed %t", name, stored), func(t *testing.T) {
-					c := startHooked(t, 3, state.Level, func(cfg *node.Config) {
+					c := startHooked(t, 3, state.Level, func(cfg *config.Config) {
 						if strings.HasSuffix(name, "serve") {
 							cfg.OnFailure = "serve"
 						}

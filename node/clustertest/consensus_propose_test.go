@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi"
 	"sluice/limiter/longtest"
 	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 	"sluice/raftfsm/state"
 )
@@ -57,9 +57,9 @@ func TestCluster_ExactlyOnceWhileLeadersStop(t *testing.T) {
 					done = append(done, name)
 				case err == nil:
 					t.Errorf("%s was refused (%s): it must have happened before", name, result.Refused)
-				case errors.Is(err, authapi.ErrUnknown):
+				case errors.Is(err, state.ErrUnknown):
 					unknown++
-				case errors.Is(err, authapi.ErrUnavailable):
+				case errors.Is(err, state.ErrUnavailable):
 					unavailable++
 				default:
 					t.Errorf("%s: %v is none of the three outcomes", name, err)
@@ -134,8 +134,8 @@ func TestPropose_SameRequestHappensOnce(t *testing.T) {
 func TestPropose_WithoutMajority_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(_ int, cfg *node.Config) {
-		cfg.Auth.MaxStaleness = node.DefaultConfig().Auth.MaxStaleness
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(_ int, cfg *config.Config) {
+		cfg.Auth.MaxStaleness = config.Default().Auth.MaxStaleness
 	}))
 	followers := c.Followers()
 	for _, i := range followers {
@@ -145,7 +145,7 @@ func TestPropose_WithoutMajority_Long(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
 	_, err := leader.Cluster().Propose(ctx, nodetest.RequestID(), nodetest.Register("anna"))
-	if !errors.Is(err, authapi.ErrUnknown) && !errors.Is(err, authapi.ErrUnavailable) {
+	if !errors.Is(err, state.ErrUnknown) && !errors.Is(err, state.ErrUnavailable) {
 		t.Errorf("without a majority: %v, want unknown or unavailable", err)
 	}
 	ctx, cancel = context.WithTimeout(t.Context(), time.Second)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 	"sluice/node/nodetest/dnstest"
 )
@@ -28,7 +28,7 @@ func startPods(t *testing.T) *pods {
 	t.Helper()
 	p := &pods{t: t, dns: dnstest.New(t)}
 	var names []string
-	p.Cluster = nodetest.New(t, 3, nodetest.WithResolver(p.dns.Resolver()), nodetest.WithConfig(func(i int, cfg *node.Config) {
+	p.Cluster = nodetest.New(t, 3, nodetest.WithResolver(p.dns.Resolver()), nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		host, port, _ := net.SplitHostPort(cfg.Peer.Listen)
 		p.dns.SetIPs(cfg.Name+".peers.test", host)

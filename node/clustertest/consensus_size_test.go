@@ -12,6 +12,7 @@ import (
 	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/datadir"
+	"sluice/node/membership/recovery"
 	"sluice/node/nodetest"
 	"sluice/raftfsm/fsmtest"
 	"sluice/raftfsm/state"
@@ -41,7 +42,7 @@ func TestEntryThatDoesNotFit_StartAndRecover_Long(t *testing.T) {
 			t.Fatal(err)
 		}
 		if name == "recovered" {
-			if _, err := node.Recover(m.Config, node.RecoverOptions{Apply: true, Logger: slog.New(slog.DiscardHandler)}); err != nil {
+			if _, err := recovery.Recover(t.Context(), m.Config, recovery.Options{Apply: true, Logger: slog.New(slog.DiscardHandler)}); err != nil {
 				t.Fatalf("recover: %v", err)
 			}
 		}

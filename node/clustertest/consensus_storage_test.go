@@ -9,9 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi"
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/consensus"
 	"sluice/node/nodetest"
 	"sluice/raftfsm/state"
 )
@@ -48,7 +47,7 @@ func TestStorage_LowDisk(t *testing.T) {
 	nodetest.WaitFor(t, "a refusal", func() error {
 		began := time.Now()
 		_, err := low.Cluster().Propose(nodetest.Context(t), nodetest.RequestID(), nodetest.Register("nowhere"))
-		if !errors.Is(err, authapi.ErrUnavailable) {
+		if !errors.Is(err, state.ErrUnavailable) {
 			return fmt.Errorf("a new account where all disks are nearly full: %w", err)
 		}
 		if took := time.Since(began); took > time.Second+nodetest.Stall || !strings.Contains(err.Error(), "no node that could lead has disk space") {
@@ -118,7 +117,7 @@ func TestStorage_CriticalDisk_Long(t *testing.T) {
 		t.Fatalf("the full node has applied up to %d, %d when it stopped; the leader is at %d", at, stands, lead)
 	}
 	began := time.Now()
-	if _, err := full.Cluster().Propose(nodetest.Context(t), nodetest.RequestID(), nodetest.Register("nowhere")); !errors.Is(err, authapi.ErrUnavailable) || time.Since(began) > nodetest.Stall {
+	if _, err := full.Cluster().Propose(nodetest.Context(t), nodetest.RequestID(), nodetest.Register("nowhere")); !errors.Is(err, state.ErrUnavailable) || time.Since(began) > nodetest.Stall {
 		t.Fatalf("a write through the full node: %v after %s", err, time.Since(began))
 	}
 	free[first].Store(50 * nodetest.GiB)
@@ -166,8 +165,8 @@ func TestStorage_NoStartWithoutSpace(t *testing.T) {
 	free := nodetest.NewSpaces(1)
 	free[0].Store(nodetest.GiB / 8)
 	c := nodetest.New(t, 1, nodetest.WithOptions(free.Options))
-	if n, err := c.Open(0); !errors.Is(err, node.ErrNoSpace) {
-		t.Fatalf("a start on a full disk: %v, %v; want %v", n, err, node.ErrNoSpace)
+	if n, err := c.Open(0); !errors.Is(err, consensus.ErrNoSpace) {
+		t.Fatalf("a start on a full disk: %v, %v; want %v", n, err, consensus.ErrNoSpace)
 	}
 	free[0].Store(50 * nodetest.GiB)
 	c.Start(0)

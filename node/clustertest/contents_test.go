@@ -13,10 +13,13 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"sluice/authapi"
+	"sluice/authapi/cluster"
 	"sluice/limiter/longtest"
 	"sluice/limiter/quota"
 	"sluice/node"
+	"sluice/node/config"
+	"sluice/node/consensus"
+	"sluice/node/membership/recovery"
 	"sluice/node/nodetest"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
@@ -27,7 +30,7 @@ var forgedID = [16]byte([]byte("only on one node"))
 
 // forgingLog gives a follower another entry than the leader has, with the same index and term.
 type forgingLog struct {
-	node.LogStore
+	consensus.LogStore
 	command *atomic.Pointer[state.Command] // is used once
 }
 
@@ -63,7 +66,7 @@ func startForged(t *testing.T, command func(org, keyID string) state.Command, op
 		if i != 0 {
 			return nil
 		}
-		return []node.Option{node.WithLogStore(func(inner node.LogStore) node.LogStore { return forgingLog{inner, forged} })}
+		return []node.Option{node.WithLogStore(func(inner consensus.LogStore) consensus.LogStore { return forgingLog{inner, forged} })}
 	})
 	c := nodetest.Start(t, 3, append([]nodetest.Option{nodetest.WithConfig(nodetest.Generous), forging}, opts...)...)
 	ada := nodetest.SignUp(t, c.Members[1], "ada")
@@ -94,9 +97,9 @@ func checkpoint(t *testing.T, n *node.Node) {
 	}
 }
 
-func contentsCheck(n *node.Node) authapi.HealthCheck {
+func contentsCheck(n *node.Node) cluster.HealthCheck {
 	checks := n.Health()
-	return checks[slices.IndexFunc(checks, func(c authapi.HealthCheck) bool { return c.Name == "contents" })]
+	return checks[slices.IndexFunc(checks, func(c cluster.HealthCheck) bool { return c.Name == "contents" })]
 }
 
 func waitDiverged(t *testing.T, n *node.Node) {
@@ -244,7 +247,7 @@ func TestContents_NodeThatDiffersOnlyVotes(t *testing.T) {
 func TestContents_NodeThatDiffersDoesNotLeaveAtItsStop_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := startForged(t, forgedBlock, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := startForged(t, forgedBlock, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		cfg.LeaveOnStop, cfg.Membership.MinVoters = true, 1
 	}))
@@ -263,7 +266,7 @@ func TestContents_NodeThatDiffersDoesNotLeaveAtItsStop_Long(t *testing.T) {
 	c.Stop(1)
 	c.Stop(2)
 	c.Stop(0)
-	if preview, err := node.Recover(odd.Config, node.RecoverOptions{}); err != nil || !preview.Diverged {
+	if preview, err := recovery.Recover(t.Context(), odd.Config, recovery.Options{}); err != nil || !preview.Diverged {
 		t.Errorf("the preview of a recovery has Diverged %t and the error %v, want true and none", preview.Diverged, err)
 	}
 }
@@ -272,7 +275,7 @@ func TestContents_NodeThatDiffersDoesNotLeaveAtItsStop_Long(t *testing.T) {
 func TestContents_NoFalseAlarm_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		nodetest.FrequentSnapshots(i, cfg)
 	}))

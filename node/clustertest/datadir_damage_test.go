@@ -14,8 +14,10 @@ import (
 
 	"sluice/limiter/longtest"
 	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/datadir"
 	"sluice/node/nodetest"
+	"sluice/node/tomlfile"
 )
 
 const (
@@ -61,7 +63,7 @@ func find(t *testing.T, dir, pattern string) []string {
 // filled starts a cluster whose nodes have their first entries only in snapshots.
 func filled(t *testing.T, nodes int, opts ...nodetest.Option) *nodetest.Cluster {
 	t.Helper()
-	c := nodetest.Start(t, nodes, append(opts, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, nodes, append(opts, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.FrequentSnapshots(i, cfg)
 		nodetest.Monthly(i, cfg)
 	}))...)
@@ -91,7 +93,7 @@ func filled(t *testing.T, nodes int, opts ...nodetest.Option) *nodetest.Cluster 
 // copyOf prepares a cluster with a copy of a stopped node.
 func copyOf(t *testing.T, original *nodetest.Member) *nodetest.Cluster {
 	t.Helper()
-	c := nodetest.New(t, 1, nodetest.WithConfig(func(_ int, cfg *node.Config) { cfg.Secrets = original.Config.Secrets }))
+	c := nodetest.New(t, 1, nodetest.WithConfig(func(_ int, cfg *config.Config) { cfg.Secrets = original.Config.Secrets }))
 	if err := os.CopyFS(c.Members[0].Dir, os.DirFS(original.Dir)); err != nil {
 		t.Fatal(err)
 	}
@@ -258,7 +260,7 @@ func TestDamage_LeadersSnapshot_Long(t *testing.T) {
 			free := nodetest.NewSpaces(2)
 			c := filled(t, 1, nodetest.WithOptions(free.Options))
 			c.Stop(0)
-			c.Members[0].Config.Raft.SnapshotInterval = node.Duration(2 * nodetest.Timeout)
+			c.Members[0].Config.Raft.SnapshotInterval = tomlfile.Duration(2 * nodetest.Timeout)
 			c.Start(0)
 			c.WaitReady()
 			joining := c.Add()

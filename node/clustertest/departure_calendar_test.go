@@ -12,8 +12,11 @@ import (
 
 	"sluice/limiter/longtest"
 	"sluice/node"
+	"sluice/node/adminapi"
+	"sluice/node/config"
 	"sluice/node/consensus"
 	"sluice/node/nodetest"
+	"sluice/node/tomlfile"
 	"sluice/raftfsm/state"
 )
 
@@ -24,11 +27,11 @@ func TestCalendar_OutlivesTheMachines_Long(t *testing.T) {
 	t.Parallel()
 	level := uint64(4)
 	ofLevel := nodetest.WithOptions(func(int) []node.Option { return []node.Option{node.WithLevel(level)} })
-	c := nodetest.Start(t, 3, ofLevel, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 3, ofLevel, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Monthly(i, cfg)
-		cfg.Limits.Lease = node.Duration(nodetest.ShortLease)
+		cfg.Limits.Lease = tomlfile.Duration(nodetest.ShortLease)
 		farAway := int64((time.Now().Day()+14)%28 + 1)
-		cfg.Limits.Anonymous = node.RuleConfig{Limit: 300, Window: node.WindowMonth, AnchorDay: farAway, Algorithm: "fixed_window"}
+		cfg.Limits.Anonymous = config.RuleConfig{Limit: 300, Window: tomlfile.Month, AnchorDay: farAway, Algorithm: "fixed_window"}
 	}))
 	const before, after = "203.0.113.1", "203.0.113.2"
 	admitted := map[string]int{}
@@ -55,7 +58,7 @@ func TestCalendar_OutlivesTheMachines_Long(t *testing.T) {
 	lost := c.Members[2].Node.ID()
 	c.Stop(2)
 	nodetest.WaitFor(t, "the removal", func() error {
-		err := nodetest.AdminPost(c.Members[0], "/v1/cluster/remove", node.RemoveNode{Node: lost, Force: true}, new(node.RemovedNode))
+		err := nodetest.AdminPost(c.Members[0], "/v1/cluster/remove", adminapi.RemoveNode{Node: lost, Force: true}, new(adminapi.RemovedNode))
 		if nodetest.Refused(err, "not_found", "") {
 			return nil
 		}
@@ -90,10 +93,10 @@ func TestCalendar_OutlivesTheMachines_Long(t *testing.T) {
 func TestTokenBucket_FullAfterAReplacement_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Monthly(i, cfg)
-		cfg.Limits.Lease = node.Duration(nodetest.ShortLease)
-		cfg.Limits.Anonymous = node.RuleConfig{Limit: 1, Window: node.Duration(24 * time.Hour), Algorithm: "token_bucket", Burst: 1}
+		cfg.Limits.Lease = tomlfile.Duration(nodetest.ShortLease)
+		cfg.Limits.Anonymous = config.RuleConfig{Limit: 1, Window: tomlfile.Duration(24 * time.Hour), Algorithm: "token_bucket", Burst: 1}
 	}))
 	clients := 0
 	newClientPasses := func() (client string) {
@@ -109,7 +112,7 @@ func TestTokenBucket_FullAfterAReplacement_Long(t *testing.T) {
 	used := newClientPasses()
 	c.Start(c.Add())
 	c.WaitReady()
-	if err := nodetest.AdminPost(c.Members[0], "/v1/cluster/remove", node.RemoveNode{Node: c.Members[2].Node.ID()}, new(node.RemovedNode)); err != nil {
+	if err := nodetest.AdminPost(c.Members[0], "/v1/cluster/remove", adminapi.RemoveNode{Node: c.Members[2].Node.ID()}, new(adminapi.RemovedNode)); err != nil {
 		t.Fatal(err)
 	}
 	waitEnded(t, c.Members[2])

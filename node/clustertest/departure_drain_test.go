@@ -11,8 +11,11 @@ import (
 	"time"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/adminapi"
+	"sluice/node/config"
+	"sluice/node/config/routes"
 	"sluice/node/nodetest"
+	"sluice/node/tomlfile"
 )
 
 func TestLeave_ForceSparesANodeWithSlowAnswers_Long(t *testing.T) {
@@ -30,14 +33,14 @@ func TestLeave_ForceSparesANodeWithSlowAnswers_Long(t *testing.T) {
 	var ahead atomic.Int64 // unlike nodetest.Clock, this moves the monotonic time too, so no node takes it for a wrong clock
 	now := func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
 	withClocks := nodetest.WithClock(func(int) func() time.Time { return now })
-	c := nodetest.Start(t, 3, withClocks, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 3, withClocks, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Admin(i, cfg)
-		long := node.Duration(5 * time.Minute)
+		long := tomlfile.Duration(5 * time.Minute)
 		cfg.HTTP.DrainTimeout = long
-		cfg.Routes = []node.RouteConfig{{
+		cfg.Routes = []routes.Entry{{
 			Name: "slow", Path: "/slow", Upstream: upstream.URL, ConnectTimeout: long, Timeout: long, IdleTimeout: long, EjectTime: long,
 			WebSocketIdle: long, MaxBodyBytes: 1, MaxRequests: 1, MaxFails: 1, MaxWebSockets: 1,
-			Rules: []node.RouteRuleConfig{{Methods: []string{"GET"}, Anonymous: true, Cost: 1}},
+			Rules: []routes.Rule{{Methods: []string{"GET"}, Anonymous: true, Cost: 1}},
 		}}
 	}))
 	leader, leaver := c.Members[c.Leader()], c.Members[c.Followers()[0]]
@@ -51,7 +54,7 @@ func TestLeave_ForceSparesANodeWithSlowAnswers_Long(t *testing.T) {
 	for _, asked := range []*nodetest.Member{leader, leaver} {
 		answer := make(chan error, 1)
 		go func() {
-			answer <- nodetest.AdminPost(asked, "/v1/cluster/remove", node.RemoveNode{Node: leaver.Node.ID(), Force: true}, new(node.RemovedNode))
+			answer <- nodetest.AdminPost(asked, "/v1/cluster/remove", adminapi.RemoveNode{Node: leaver.Node.ID(), Force: true}, new(adminapi.RemovedNode))
 		}()
 		nodetest.WaitFor(t, "the end of the call", func() error {
 			if len(answer) > 0 {

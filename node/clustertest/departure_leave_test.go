@@ -10,7 +10,8 @@ import (
 	"time"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/adminapi"
+	"sluice/node/datadir"
 	"sluice/node/nodetest"
 )
 
@@ -39,7 +40,7 @@ func TestLeave_ReplaceAll_Long(t *testing.T) {
 		c.Start(joined)
 		c.WaitReady()
 		ids := []string{c.Members[old].Node.ID(), c.Members[joined].Node.ID()}
-		var removed node.RemovedNode
+		var removed adminapi.RemovedNode
 		// Asked elsewhere, at the node itself, and by name.
 		ask, name := c.Members[joined], ids[0]
 		switch old {
@@ -48,7 +49,7 @@ func TestLeave_ReplaceAll_Long(t *testing.T) {
 		case 2:
 			name = c.Members[old].Config.Name
 		}
-		if err := nodetest.AdminPost(ask, "/v1/cluster/remove", node.RemoveNode{Node: name}, &removed); err != nil {
+		if err := nodetest.AdminPost(ask, "/v1/cluster/remove", adminapi.RemoveNode{Node: name}, &removed); err != nil {
 			t.Fatal(err)
 		}
 		if removed.Node != ids[0] || removed.Heir == "" || removed.Heir == ids[0] {
@@ -56,7 +57,7 @@ func TestLeave_ReplaceAll_Long(t *testing.T) {
 		}
 		waitEnded(t, c.Members[old])
 		c.Stop(old)
-		if _, err := c.Open(old); !errors.Is(err, node.ErrLeft) {
+		if _, err := c.Open(old); !errors.Is(err, datadir.ErrLeft) {
 			t.Errorf("a node that left starts again: %v", err)
 		}
 		nodetest.WaitFor(t, "a cluster without it", func() error {
@@ -85,32 +86,32 @@ func TestRemove_Guards_Long(t *testing.T) {
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Monthly))
 	leader, followers := c.Leader(), c.Followers()
 	asked := c.Members[followers[0]]
-	var removed node.RemovedNode
-	if err := nodetest.AdminPost(asked, "/v1/cluster/remove", node.RemoveNode{Node: "nod_nobody"}, &removed); !nodetest.Refused(err, "not_found", "not the id or name of a member") {
+	var removed adminapi.RemovedNode
+	if err := nodetest.AdminPost(asked, "/v1/cluster/remove", adminapi.RemoveNode{Node: "nod_nobody"}, &removed); !nodetest.Refused(err, "not_found", "not the id or name of a member") {
 		t.Errorf("nobody: %v", err)
 	}
-	if err := nodetest.AdminPost(asked, "/v1/cluster/remove", node.RemoveNode{}, &removed); !nodetest.Refused(err, "invalid_input", "missing") {
+	if err := nodetest.AdminPost(asked, "/v1/cluster/remove", adminapi.RemoveNode{}, &removed); !nodetest.Refused(err, "invalid_input", "missing") {
 		t.Errorf("no node: %v", err)
 	}
-	var moved node.TransferredLeader
+	var moved adminapi.TransferredLeader
 	to := c.Members[followers[1]].Node.ID()
-	if err := nodetest.AdminPost(asked, "/v1/cluster/transfer-leader", node.TransferLeader{Node: to}, &moved); err != nil || moved.Leader != to {
+	if err := nodetest.AdminPost(asked, "/v1/cluster/transfer-leader", adminapi.TransferLeader{Node: to}, &moved); err != nil || moved.Leader != to {
 		t.Errorf("leadership to %s: %+v, %v", to, moved, err)
 	}
-	if err := nodetest.AdminPost(asked, "/v1/cluster/transfer-leader", node.TransferLeader{}, &moved); err != nil || moved.Leader == to {
+	if err := nodetest.AdminPost(asked, "/v1/cluster/transfer-leader", adminapi.TransferLeader{}, &moved); err != nil || moved.Leader == to {
 		t.Errorf("leadership to anybody: %+v, %v", moved, err)
 	}
 	// One is dead: of the other two each is needed.
 	deadID := c.Members[leader].Node.ID()
 	c.Stop(leader)
 	c.Leader()
-	if err := nodetest.AdminPost(asked, "/v1/cluster/remove", node.RemoveNode{Node: to}, &removed); !nodetest.Refused(err, "conflict", "lose its majority") {
+	if err := nodetest.AdminPost(asked, "/v1/cluster/remove", adminapi.RemoveNode{Node: to}, &removed); !nodetest.Refused(err, "conflict", "lose its majority") {
 		t.Errorf("the second of two: %v", err)
 	}
-	if err := nodetest.AdminPost(asked, "/v1/cluster/remove", node.RemoveNode{Node: asked.Node.ID()}, &removed); !nodetest.Refused(err, "conflict", "lose its majority") {
+	if err := nodetest.AdminPost(asked, "/v1/cluster/remove", adminapi.RemoveNode{Node: asked.Node.ID()}, &removed); !nodetest.Refused(err, "conflict", "lose its majority") {
 		t.Errorf("itself: %v", err)
 	}
-	if err := nodetest.AdminPost(asked, "/v1/cluster/remove", node.RemoveNode{Node: deadID}, &removed); err != nil || removed.Heir != "" {
+	if err := nodetest.AdminPost(asked, "/v1/cluster/remove", adminapi.RemoveNode{Node: deadID}, &removed); err != nil || removed.Heir != "" {
 		t.Errorf("the dead one: %+v, %v", removed, err)
 	}
 	nodetest.WaitFor(t, "a cluster of two", func() error {
@@ -120,11 +121,11 @@ func TestRemove_Guards_Long(t *testing.T) {
 		}
 		return err
 	})
-	if err := nodetest.AdminPost(asked, "/v1/cluster/remove", node.RemoveNode{Node: to}, &removed); err != nil || removed.Heir != asked.Node.ID() {
+	if err := nodetest.AdminPost(asked, "/v1/cluster/remove", adminapi.RemoveNode{Node: to}, &removed); err != nil || removed.Heir != asked.Node.ID() {
 		t.Errorf("the second of two, both alive: %+v, %v", removed, err)
 	}
 	waitEnded(t, c.Members[followers[1]])
-	if err := nodetest.AdminPost(asked, "/v1/cluster/remove", node.RemoveNode{Node: asked.Node.ID(), Force: true}, &removed); !nodetest.Refused(err, "conflict", "last voter") {
+	if err := nodetest.AdminPost(asked, "/v1/cluster/remove", adminapi.RemoveNode{Node: asked.Node.ID(), Force: true}, &removed); !nodetest.Refused(err, "conflict", "last voter") {
 		t.Errorf("the last: %v", err)
 	}
 	// The dead node's share, 3 or 4, stands idle until the window ends; that of the one that left does not.
@@ -150,8 +151,8 @@ func TestLeave_GoesOnAfterARestart_Long(t *testing.T) {
 		asked := make(chan error, 1)
 		admin := *m
 		go func() {
-			var removed node.RemovedNode
-			asked <- nodetest.AdminPost(&admin, "/v1/cluster/remove", node.RemoveNode{Node: admin.Node.ID()}, &removed)
+			var removed adminapi.RemovedNode
+			asked <- nodetest.AdminPost(&admin, "/v1/cluster/remove", adminapi.RemoveNode{Node: admin.Node.ID()}, &removed)
 		}()
 		nodetest.WaitFor(t, "the note that it leaves", func() error {
 			if text := markOf(t, m); text == before {
@@ -167,10 +168,10 @@ func TestLeave_GoesOnAfterARestart_Long(t *testing.T) {
 				t.Error(n.Err())
 			}
 			c.Stop(old)
-			if _, err = c.Open(old); !errors.Is(err, node.ErrLeft) {
+			if _, err = c.Open(old); !errors.Is(err, datadir.ErrLeft) {
 				t.Errorf("it starts again: %v", err)
 			}
-		} else if !errors.Is(err, node.ErrLeft) {
+		} else if !errors.Is(err, datadir.ErrLeft) {
 			t.Fatal(err)
 		}
 		c.Leader()
@@ -213,8 +214,8 @@ func TestRemove_NodeThatStalls_Long(t *testing.T) {
 
 	id := c.Members[followers[0]].Node.ID()
 	clocks[followers[0]].Stall(stall)
-	var removed node.RemovedNode
-	if err := nodetest.AdminPost(leader, "/v1/cluster/remove", node.RemoveNode{Node: id}, &removed); err != nil || removed.Heir == "" {
+	var removed adminapi.RemovedNode
+	if err := nodetest.AdminPost(leader, "/v1/cluster/remove", adminapi.RemoveNode{Node: id}, &removed); err != nil || removed.Heir == "" {
 		t.Errorf("removing a node that stalls: got %+v, %v; want an heir", removed, err)
 	}
 }

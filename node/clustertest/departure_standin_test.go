@@ -7,14 +7,15 @@ import (
 	"time"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
+	"sluice/node/tomlfile"
 )
 
 // perMinute gives anonymous clients 12 requests in a sliding window of a minute.
-func perMinute(i int, cfg *node.Config) {
+func perMinute(i int, cfg *config.Config) {
 	nodetest.Monthly(i, cfg)
-	cfg.Limits.Anonymous = node.RuleConfig{Limit: 12, Window: node.Duration(time.Minute), Algorithm: "sliding_window"}
+	cfg.Limits.Anonymous = config.RuleConfig{Limit: 12, Window: tomlfile.Duration(time.Minute), Algorithm: "sliding_window"}
 }
 
 // drain stops a member in order, and expects that a stand-in has got its shares.

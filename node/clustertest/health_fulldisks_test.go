@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 )
 
@@ -19,7 +19,7 @@ func TestFullDisks_Readiness_Long(t *testing.T) {
 			t.Parallel()
 			free := nodetest.NewSpaces(3)
 			c := nodetest.Start(t, 3, nodetest.WithOptions(free.Options),
-				nodetest.WithConfig(func(_ int, cfg *node.Config) { cfg.OnFailure = onFailure }))
+				nodetest.WithConfig(func(_ int, cfg *config.Config) { cfg.OnFailure = onFailure }))
 			t.Cleanup(func() { // a node does not close its store on a full disk
 				for i := range free {
 					free[i].Store(50 * nodetest.GiB)

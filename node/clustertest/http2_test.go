@@ -23,7 +23,7 @@ import (
 
 	"sluice/authapi/usage"
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 )
 
@@ -161,7 +161,7 @@ func startSharedSite(t *testing.T) *sharedSite {
 	upstream := httptest.NewServer(http.HandlerFunc(sharedApplication))
 	t.Cleanup(upstream.Close)
 	certificate := writeBorrowedCertificate(t)
-	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		cfg.TrustedProxies = []string{proxySource}
 		cfg.HTTP.TLSCert, cfg.HTTP.TLSKey, cfg.HTTP.HTTP2 = certificate, certificate, true

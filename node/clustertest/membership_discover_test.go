@@ -9,9 +9,10 @@ import (
 	"time"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 	"sluice/node/nodetest/dnstest"
+	"sluice/node/tomlfile"
 )
 
 // srvOf is the targets that lead to members, under a name for each.
@@ -186,9 +187,9 @@ func TestDiscovery_SaysWhatIsWrong(t *testing.T) {
 func TestJoin_RingsNoAlarm_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
-		cfg.Membership.StabilizationTime = node.Duration(4 * time.Second)
+		cfg.Membership.StabilizationTime = tomlfile.Duration(4 * time.Second)
 	}))
 	joined := c.Start(c.Add())
 	for ready := false; !ready; {

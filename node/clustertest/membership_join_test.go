@@ -11,8 +11,10 @@ import (
 
 	"sluice/limiter/longtest"
 	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 	"sluice/node/nodetest/dnstest"
+	"sluice/node/secret"
 )
 
 func TestCluster_FormsInAnyOrder(t *testing.T) {
@@ -145,9 +147,9 @@ func TestJoin_UnlistedNodeNeverForms(t *testing.T) {
 // TestJoin_OtherKey shows that a node with another key for secrets at rest is refused before it is a member.
 func TestJoin_OtherKey(t *testing.T) {
 	t.Parallel()
-	c := nodetest.New(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.New(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		if i == 1 {
-			cfg.Secrets.Key = node.Secret(node.NewSecret())
+			cfg.Secrets.Key = secret.Secret(secret.New())
 		}
 	}))
 	c.Start(0)

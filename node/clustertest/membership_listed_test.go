@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/membership"
 	"sluice/node/nodetest"
 )
 
@@ -59,7 +59,7 @@ func TestClones_OfASoleMember_Long(t *testing.T) {
 			for i := 1; i <= 2; i++ {
 				m := c.Members[i]
 				err := nodetest.WaitEnded(t, m.Node)
-				if !errors.Is(err, node.ErrTwin) || !strings.Contains(err.Error(), "move "+m.Config.DataDir+" aside") {
+				if !errors.Is(err, membership.ErrTwin) || !strings.Contains(err.Error(), "move "+m.Config.DataDir+" aside") {
 					t.Fatalf("clone %d: got %v, want ErrTwin with the cure", i, err)
 				}
 				c.Stop(i)

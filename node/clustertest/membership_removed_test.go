@@ -10,7 +10,10 @@ import (
 	"testing"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/adminapi"
+	"sluice/node/config"
+	"sluice/node/membership"
+	"sluice/node/membership/recovery"
 	"sluice/node/nodetest"
 	"sluice/node/nodetest/dnstest"
 )
@@ -20,14 +23,14 @@ func TestRemoved_StaysOutOfAReplacedCluster_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	dns := dnstest.New(t)
-	c := nodetest.Start(t, 2, nodetest.WithResolver(dns.Resolver()), nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 2, nodetest.WithResolver(dns.Resolver()), nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		cfg.OnFailure = "serve"
 	}))
 	remove := func(name string, at int) {
 		t.Helper()
 		nodetest.WaitFor(t, "the removal of "+name, func() error {
-			return nodetest.AdminPost(c.Members[at], "/v1/cluster/remove", node.RemoveNode{Node: name}, new(node.RemovedNode))
+			return nodetest.AdminPost(c.Members[at], "/v1/cluster/remove", adminapi.RemoveNode{Node: name}, new(adminapi.RemovedNode))
 		})
 	}
 	grow := func() int {
@@ -65,11 +68,11 @@ func TestRemoved_StaysOutOfAReplacedCluster_Long(t *testing.T) {
 			}
 			return nil
 		})
-		if err := n.Err(); !errors.Is(err, node.ErrRemoved) || !strings.Contains(err.Error(), "aside") {
+		if err := n.Err(); !errors.Is(err, membership.ErrRemoved) || !strings.Contains(err.Error(), "aside") {
 			t.Errorf("%s: the node ends with %v, want ErrRemoved and the advice to move its directory aside", what, err)
 		}
 		c.Stop(0)
-		_, err := node.Recover(old.Config, node.RecoverOptions{Apply: true, Logger: slog.New(slog.DiscardHandler)})
+		_, err := recovery.Recover(t.Context(), old.Config, recovery.Options{Apply: true, Logger: slog.New(slog.DiscardHandler)})
 		if err == nil || !strings.Contains(err.Error(), "has a leader") {
 			t.Fatalf("%s: a recovery returns %v, want a refusal that names a leader", what, err)
 		}
@@ -90,7 +93,7 @@ func TestRemoved_StaysOutOfAReplacedCluster_Long(t *testing.T) {
 		return nil
 	})
 	dns.SetIPs("sluice.test", host)
-	if err := nodetest.WaitEnded(t, n); !errors.Is(err, node.ErrRemoved) {
+	if err := nodetest.WaitEnded(t, n); !errors.Is(err, membership.ErrRemoved) {
 		t.Errorf("once the name leads to the cluster, the node ends with %v, want ErrRemoved", err)
 	}
 	c.Stop(0)

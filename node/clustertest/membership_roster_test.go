@@ -7,15 +7,16 @@ import (
 	"time"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
+	"sluice/node/tomlfile"
 )
 
 func TestRoster_SilentNodeLosesItsShareAndGetsItBack_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(_ int, cfg *node.Config) {
-		cfg.Limits.DeadAfter = node.Duration(2 * time.Second)
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(_ int, cfg *config.Config) {
+		cfg.Limits.DeadAfter = tomlfile.Duration(2 * time.Second)
 	}))
 	gone := c.Followers()[0]
 	id := c.Members[gone].Node.ID()
@@ -48,8 +49,8 @@ func TestRoster_DeadAfter_Long(t *testing.T) {
 	for _, leads := range []bool{false, true} {
 		t.Run(map[bool]string{false: "follower", true: "leader"}[leads], func(t *testing.T) {
 			t.Parallel()
-			c := nodetest.Start(t, 3, nodetest.WithConfig(func(_ int, cfg *node.Config) {
-				cfg.Limits.DeadAfter, cfg.Limits.Lease = node.Duration(deadAfter), node.Duration(lease)
+			c := nodetest.Start(t, 3, nodetest.WithConfig(func(_ int, cfg *config.Config) {
+				cfg.Limits.DeadAfter, cfg.Limits.Lease = tomlfile.Duration(deadAfter), tomlfile.Duration(lease)
 			}))
 			gone := c.Leader()
 			if !leads {

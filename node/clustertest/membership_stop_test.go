@@ -14,17 +14,21 @@ import (
 
 	"sluice/limiter/longtest"
 	"sluice/node"
+	"sluice/node/adminapi"
+	"sluice/node/config"
+	"sluice/node/datadir"
 	"sluice/node/nodetest"
+	"sluice/node/tomlfile"
 	"sluice/raftfsm/state"
 )
 
 // startLevelled starts a cluster with admin listeners, and waits until it has the newest level.
-func startLevelled(t *testing.T, n int, change func(*node.Config)) *nodetest.Cluster {
+func startLevelled(t *testing.T, n int, change func(*config.Config)) *nodetest.Cluster {
 	t.Helper()
-	c := nodetest.Start(t, n, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, n, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Monthly(i, cfg)
-		cfg.Limits.Lease = node.Duration(nodetest.ShortLease)
-		cfg.HTTP.DrainDelay = node.Duration(200 * time.Millisecond)
+		cfg.Limits.Lease = tomlfile.Duration(nodetest.ShortLease)
+		cfg.HTTP.DrainDelay = tomlfile.Duration(200 * time.Millisecond)
 		change(cfg)
 	}))
 	nodetest.WaitFor(t, "the newest level", func() error {
@@ -63,7 +67,7 @@ func startAll(c *nodetest.Cluster, members ...int) {
 
 func demote(t *testing.T, asked *nodetest.Member, name string) {
 	t.Helper()
-	if err := nodetest.AdminPost(asked, "/v1/cluster/demote", node.ChangeVote{Node: name}, new(node.ChangedVote)); err != nil {
+	if err := nodetest.AdminPost(asked, "/v1/cluster/demote", adminapi.ChangeVote{Node: name}, new(adminapi.ChangedVote)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -71,7 +75,7 @@ func demote(t *testing.T, asked *nodetest.Member, name string) {
 func TestVotes_FollowHealthyNodes_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := startLevelled(t, 3, func(*node.Config) {})
+	c := startLevelled(t, 3, func(*config.Config) {})
 	startAll(c, c.Add(), c.Add(), c.Add())
 	asked := c.Members[3]
 	stopTogether(t, c, 0, 1, 2)
@@ -95,11 +99,11 @@ func TestVotes_FollowHealthyNodes_Long(t *testing.T) {
 func TestVotes_NewNodeOnDemand_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := startLevelled(t, 3, func(cfg *node.Config) { cfg.Membership.StabilizationTime = node.Duration(time.Hour) })
+	c := startLevelled(t, 3, func(cfg *config.Config) { cfg.Membership.StabilizationTime = tomlfile.Duration(time.Hour) })
 	joining := c.Start(c.Add())
 	nodetest.WaitFor(t, "a standby", func() error {
 		s, err := nodetest.ClusterStatus(c.Members[0])
-		if !slices.ContainsFunc(s.Nodes, func(n node.NodeStatus) bool { return n.Standby }) {
+		if !slices.ContainsFunc(s.Nodes, func(n adminapi.NodeStatus) bool { return n.Standby }) {
 			return fmt.Errorf("%+v, %v", s, err)
 		}
 		return nil
@@ -127,7 +131,7 @@ func TestStop_WholeCluster_Long(t *testing.T) {
 	for _, leave := range []bool{false, true} {
 		t.Run(fmt.Sprintf("leave_on_stop=%t", leave), func(t *testing.T) {
 			t.Parallel()
-			c := startLevelled(t, 5, func(cfg *node.Config) { cfg.LeaveOnStop = leave })
+			c := startLevelled(t, 5, func(cfg *config.Config) { cfg.LeaveOnStop = leave })
 			all := []int{0, 1, 2, 3, 4}
 			spent := nodetest.Spend(t, c, "203.0.113.9", 4, all...)
 			nodetest.MustRegister(t, c.Members[0].Node, "anna")
@@ -189,21 +193,21 @@ func TestStop_WholeCluster_Long(t *testing.T) {
 func TestLeaveOnStop_OperatorPrevails_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := startLevelled(t, 4, func(cfg *node.Config) { cfg.LeaveOnStop = true })
+	c := startLevelled(t, 4, func(cfg *config.Config) { cfg.LeaveOnStop = true })
 	asked := c.Members[1]
 	demote(t, asked, "node1")
 	stopTogether(t, c, 0)
 	nodetest.WaitRoles(t, asked, 3, 0)
 	startAll(c, 0)
 	nodetest.WaitRoles(t, asked, 3, 1)
-	if err := nodetest.AdminPost(asked, "/v1/cluster/remove", node.RemoveNode{Node: "node1"}, new(node.RemovedNode)); err != nil {
+	if err := nodetest.AdminPost(asked, "/v1/cluster/remove", adminapi.RemoveNode{Node: "node1"}, new(adminapi.RemovedNode)); err != nil {
 		t.Fatal(err)
 	}
 	if err := nodetest.WaitEnded(t, c.Members[0].Node); err != nil {
 		t.Fatal(err)
 	}
 	c.Stop(0)
-	if _, err := c.Open(0); !errors.Is(err, node.ErrLeft) {
+	if _, err := c.Open(0); !errors.Is(err, datadir.ErrLeft) {
 		t.Errorf("the start of a removed node: %v, want ErrLeft", err)
 	}
 }
@@ -211,9 +215,9 @@ func TestLeaveOnStop_OperatorPrevails_Long(t *testing.T) {
 func TestLeaveOnStop_WhileJoining_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := startLevelled(t, 1, func(cfg *node.Config) {
+	c := startLevelled(t, 1, func(cfg *config.Config) {
 		cfg.LeaveOnStop = true
-		cfg.Membership.StabilizationTime = node.Duration(time.Hour)
+		cfg.Membership.StabilizationTime = tomlfile.Duration(time.Hour)
 	})
 	c.Start(c.Add())
 	nodetest.WaitRoles(t, c.Members[1], 1, 1)
@@ -225,7 +229,7 @@ func TestLeaveOnStop_WhileJoining_Long(t *testing.T) {
 func TestJoin_AtAddressOfRestartingMember_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := startLevelled(t, 3, func(*node.Config) {})
+	c := startLevelled(t, 3, func(*config.Config) {})
 	moved := c.Followers()[0]
 	stopTogether(t, c, moved)
 	joined := c.Add()
@@ -242,7 +246,7 @@ func TestJoin_AtAddressOfRestartingMember_Long(t *testing.T) {
 func TestLeaveOnStop_Interrupted_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := startLevelled(t, 4, func(cfg *node.Config) { cfg.LeaveOnStop = true })
+	c := startLevelled(t, 4, func(cfg *config.Config) { cfg.LeaveOnStop = true })
 	stopTogether(t, c, 0)
 	if err := os.Remove(filepath.Join(c.Members[0].Dir, "left.json")); err != nil {
 		t.Fatal(err)

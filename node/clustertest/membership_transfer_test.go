@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/adminapi"
 	"sluice/node/nodetest"
 )
 
@@ -25,7 +25,7 @@ func TestTransferLeadership_SilentSuccessor_Long(t *testing.T) {
 	name := c.Members[target].Config.Name
 	transfer := func() (took time.Duration, err error) {
 		began := time.Now()
-		err = nodetest.AdminPost(asked, "/v1/cluster/transfer-leader", node.TransferLeader{Node: name}, new(node.TransferredLeader))
+		err = nodetest.AdminPost(asked, "/v1/cluster/transfer-leader", adminapi.TransferLeader{Node: name}, new(adminapi.TransferredLeader))
 		return time.Since(began), err
 	}
 	users := 0

@@ -11,8 +11,9 @@ import (
 	"time"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
 	"sluice/node/clustertime"
+	"sluice/node/consensus"
+	"sluice/node/membership"
 	"sluice/node/nodetest"
 	"sluice/node/peer"
 	"sluice/node/secret"
@@ -36,7 +37,7 @@ func TestTwin_OfRunningNode_Long(t *testing.T) {
 	m := c.Members[twin]
 	m.Config.DataDir, m.Config.InitialMembers, m.Config.Join = copied, c.Members[original].Config.InitialMembers, nil
 	err := nodetest.WaitEnded(t, c.Start(twin))
-	if want := "runs at " + c.Members[original].Node.PeerAddress() + " already: move " + copied; !errors.Is(err, node.ErrTwin) || !strings.Contains(err.Error(), want) {
+	if want := "runs at " + c.Members[original].Node.PeerAddress() + " already: move " + copied; !errors.Is(err, membership.ErrTwin) || !strings.Contains(err.Error(), want) {
 		t.Fatalf("a copy of a running node: %v", err)
 	}
 	c.Stop(twin)
@@ -72,7 +73,7 @@ func TestOldCopy_DoesNotStart_Long(t *testing.T) {
 
 	m.Config.DataDir = copied
 	err := nodetest.WaitEnded(t, c.Start(restored))
-	if !errors.Is(err, node.ErrLogLost) || !strings.Contains(err.Error(), "old copy") {
+	if !errors.Is(err, consensus.ErrLogLost) || !strings.Contains(err.Error(), "old copy") {
 		t.Fatalf("a node with an old copy of its directory ends with %v, want ErrLogLost for an old copy", err)
 	}
 	c.Stop(restored)
@@ -123,7 +124,7 @@ func TestTwin_BeforeItIsAMember(t *testing.T) {
 	if err := errors.Join(os.Mkdir(c.Members[1].Dir, 0o700), os.WriteFile(filepath.Join(c.Members[1].Dir, "identity.json"), identity, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	if err := nodetest.WaitEnded(t, c.Start(1)); !errors.Is(err, node.ErrTwin) {
+	if err := nodetest.WaitEnded(t, c.Start(1)); !errors.Is(err, membership.ErrTwin) {
 		t.Errorf("the copy: %v", err)
 	}
 }

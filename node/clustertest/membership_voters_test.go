@@ -7,11 +7,14 @@ import (
 	"time"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/adminapi"
+	"sluice/node/config"
+	"sluice/node/membership"
 	"sluice/node/nodetest"
+	"sluice/node/tomlfile"
 )
 
-func roleOf(s node.ClusterStatus, id string) string {
+func roleOf(s adminapi.ClusterStatus, id string) string {
 	for _, n := range s.Nodes {
 		if n.ID == id {
 			return n.Role
@@ -43,7 +46,7 @@ func TestVoters_PromoteAndDemote_Long(t *testing.T) {
 		t.Errorf("it admits %d of 3", got)
 	}
 
-	var changed node.ChangedVote
+	var changed adminapi.ChangedVote
 	asked := c.Members[c.Followers()[0]]
 	voter := asked.Node.ID()
 	for _, test := range []struct {
@@ -53,12 +56,12 @@ func TestVoters_PromoteAndDemote_Long(t *testing.T) {
 		{"promote", "nod_nobody", "not_found", "not the id or name of a member"},
 		{"demote", voter, "conflict", "2 voters would be left, and membership.min_voters is 3"},
 	} {
-		if err := nodetest.AdminPost(asked, "/v1/cluster/"+test.path, node.ChangeVote{Node: test.node}, &changed); !nodetest.Refused(err, test.code, test.text) {
+		if err := nodetest.AdminPost(asked, "/v1/cluster/"+test.path, adminapi.ChangeVote{Node: test.node}, &changed); !nodetest.Refused(err, test.code, test.text) {
 			t.Errorf("%s %q: %v", test.path, test.node, err)
 		}
 	}
 	nodetest.WaitFor(t, "the fourth to be stable", func() error {
-		err := nodetest.AdminPost(asked, "/v1/cluster/promote", node.ChangeVote{Node: "node4"}, &changed)
+		err := nodetest.AdminPost(asked, "/v1/cluster/promote", adminapi.ChangeVote{Node: "node4"}, &changed)
 		if err != nil && !nodetest.Refused(err, "conflict", "has to answer for") {
 			t.Fatalf("promote: %v", err)
 		}
@@ -72,7 +75,7 @@ func TestVoters_PromoteAndDemote_Long(t *testing.T) {
 	// The leader itself: it hands over first.
 	leader := c.Members[c.Leader()]
 	leaderAt, leaderID := c.Leader(), leader.Node.ID()
-	if err := nodetest.AdminPost(leader, "/v1/cluster/demote", node.ChangeVote{Node: leaderID}, &changed); err != nil {
+	if err := nodetest.AdminPost(leader, "/v1/cluster/demote", adminapi.ChangeVote{Node: leaderID}, &changed); err != nil {
 		t.Fatalf("demote the leader: %v", err)
 	}
 	s = nodetest.WaitRoles(t, leader, 3, 1)
@@ -96,10 +99,10 @@ func TestVoters_PromoteAndDemote_Long(t *testing.T) {
 func TestCleanup_RemovesTheDead_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := nodetest.New(t, 4, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.New(t, 4, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Admin(i, cfg)
-		cfg.Limits.Lease, cfg.Limits.DeadAfter = node.Duration(nodetest.ShortLease), node.Duration(2*time.Second)
-		cfg.Membership.DeadServerCleanup = node.Duration(2 * time.Second)
+		cfg.Limits.Lease, cfg.Limits.DeadAfter = tomlfile.Duration(nodetest.ShortLease), tomlfile.Duration(2*time.Second)
+		cfg.Membership.DeadServerCleanup = tomlfile.Duration(2 * time.Second)
 	}))
 	for i := range c.Members {
 		c.Start(i)
@@ -121,7 +124,7 @@ func TestCleanup_RemovesTheDead_Long(t *testing.T) {
 		return nil
 	})
 	// Its own directory is of no use any more, and it says so.
-	if err := nodetest.WaitEnded(t, c.Start(dead)); !errors.Is(err, node.ErrRemoved) {
+	if err := nodetest.WaitEnded(t, c.Start(dead)); !errors.Is(err, membership.ErrRemoved) {
 		t.Errorf("the removed node: %v", err)
 	}
 }

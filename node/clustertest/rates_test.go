@@ -15,19 +15,21 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi"
+	"sluice/authapi/operator"
 	"sluice/limiter/longtest"
-	"sluice/node"
 	"sluice/node/adminapi"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 	"sluice/node/privilege"
+	"sluice/node/secret"
+	"sluice/node/tomlfile"
 )
 
 // daily gives each address 6 requests in a sliding day, so that no window ends during a test.
-func daily(i int, cfg *node.Config) {
+func daily(i int, cfg *config.Config) {
 	nodetest.Admin(i, cfg)
 	cfg.TrustedProxies = []string{"127.0.0.0/8"}
-	cfg.Limits.Anonymous = node.RuleConfig{Limit: 6, Window: node.Duration(24 * time.Hour), Algorithm: "sliding_window"}
+	cfg.Limits.Anonymous = config.RuleConfig{Limit: 6, Window: tomlfile.Duration(24 * time.Hour), Algorithm: "sliding_window"}
 }
 
 // cutPower stops a member, and makes its limiter's files look as if another boot of the machine had written them.
@@ -46,7 +48,7 @@ func cutPower(t *testing.T, c *nodetest.Cluster, i int) {
 }
 
 // lacks waits until a member's status and metric say that this percentage of the daily limit is missing. It returns the status.
-func lacks(t *testing.T, m *nodetest.Member, cause string, percent int) (s node.ClusterStatus) {
+func lacks(t *testing.T, m *nodetest.Member, cause string, percent int) (s adminapi.ClusterStatus) {
 	t.Helper()
 	nodetest.WaitFor(t, fmt.Sprintf("%d %% are %s", percent, cause), func() (err error) {
 		s, err = nodetest.ClusterStatus(m)
@@ -62,13 +64,13 @@ func lacks(t *testing.T, m *nodetest.Member, cause string, percent int) (s node.
 }
 
 // clean waits until a member's status has no problem and its check of shares passes. It returns the status.
-func clean(t *testing.T, m *nodetest.Member) (s node.ClusterStatus) {
+func clean(t *testing.T, m *nodetest.Member) (s adminapi.ClusterStatus) {
 	t.Helper()
 	nodetest.WaitFor(t, "a clean status", func() (err error) {
 		s, err = nodetest.ClusterStatus(m)
 		ready := nodetest.AdminText(t, m.Node, "/readyz")
 		if err != nil || len(s.Problems) > 0 || !strings.Contains(ready, "[+] shares") ||
-			slices.ContainsFunc(s.Nodes, func(n node.NodeStatus) bool { return len(n.Problems) > 0 }) {
+			slices.ContainsFunc(s.Nodes, func(n adminapi.NodeStatus) bool { return len(n.Problems) > 0 }) {
 			return fmt.Errorf("%+v, %v, %s", s, err, ready)
 		}
 		return nil
@@ -107,8 +109,8 @@ func near(at time.Time, seconds int64) bool {
 
 func explained(t *testing.T, m *nodetest.Member, client string) adminapi.PolicyExplained {
 	t.Helper()
-	var out node.LimitsExplained
-	if err := nodetest.AdminPost(m, "/v1/limits/explain", node.LimitsQuery{Subject: client, Policy: "anonymous"}, &out); err != nil {
+	var out adminapi.LimitsExplained
+	if err := nodetest.AdminPost(m, "/v1/limits/explain", adminapi.LimitsQuery{Subject: client, Policy: "anonymous"}, &out); err != nil {
 		t.Fatal(err)
 	}
 	return out.Policies[0]
@@ -185,7 +187,7 @@ func TestPowerCut_OnAllNodes_Long(t *testing.T) {
 	if got := nodetest.Spend(t, c, "203.0.113.2", 7, 0, 1, 2); got != 6 {
 		t.Errorf("%d of 6 passed after the restore", got)
 	}
-	var events authapi.AuditPage
+	var events operator.AuditPage
 	if nodetest.AdminCall(t, m, "/v1/audit?event=limit.restored", nil, &events); len(events.Data) != 1 || events.Data[0].Detail["max_percent"] != "100" {
 		t.Errorf("audit: %+v", events)
 	}
@@ -195,7 +197,7 @@ func TestDeadNode_IsOutOfReachThenLost_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	const client = "203.0.113.1"
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		daily(i, cfg)
 		cfg.Limits.Anonymous.Limit = 9 // the smallest limit that three nodes divide evenly
 	}))
@@ -221,14 +223,14 @@ func TestDeadNode_IsOutOfReachThenLost_Long(t *testing.T) {
 	if out := restore(t, m, true); out.Restored || !strings.Contains(strings.Join(out.Notes, "\n"), "is not lost") {
 		t.Errorf("a restore while the node is down: %+v", out)
 	}
-	var reset node.LimitsReset
-	if err := nodetest.AdminPost(m, "/v1/limits/reset", node.LimitsQuery{Subject: "203.0.113.9", Policy: "anonymous"}, &reset); err != nil ||
+	var reset adminapi.LimitsReset
+	if err := nodetest.AdminPost(m, "/v1/limits/reset", adminapi.LimitsQuery{Subject: "203.0.113.9", Policy: "anonymous"}, &reset); err != nil ||
 		len(reset.Notes) != 1 || !strings.Contains(reset.Notes[0], want) {
 		t.Errorf("a reset while the node is down: %+v, %v", reset, err)
 	}
 
-	var removed node.RemovedNode
-	err := nodetest.AdminPost(m, "/v1/cluster/remove", node.RemoveNode{Node: id}, &removed)
+	var removed adminapi.RemovedNode
+	err := nodetest.AdminPost(m, "/v1/cluster/remove", adminapi.RemoveNode{Node: id}, &removed)
 	if err != nil || removed.Heir != "" || len(removed.LostShares) == 0 || removed.LostShares[0].Percent != 34 {
 		t.Fatalf("removed %+v, %v", removed, err)
 	}
@@ -256,9 +258,9 @@ func TestDeadNode_IsOutOfReachThenLost_Long(t *testing.T) {
 func TestReplacedNodes_AreRemovedAndRestored_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	token, tokenFile := node.NewSecret(), filepath.Join(t.TempDir(), "token")
+	token, tokenFile := secret.New(), filepath.Join(t.TempDir(), "token")
 	nodetest.WriteFiles(t, map[string][]byte{tokenFile: []byte(token)})
-	c := startLevelled(t, 3, func(cfg *node.Config) {
+	c := startLevelled(t, 3, func(cfg *config.Config) {
 		daily(0, cfg)
 		cfg.Admin.Tokens = []privilege.Entry{{Name: "restorer", File: tokenFile, Calls: []string{adminapi.RestoreLimits.Endpoint.Pattern}}}
 	})
@@ -368,7 +370,7 @@ func TestNewNode_WithoutShareAndGossip_Long(t *testing.T) {
 
 func TestServe_LostAndSilentSharesAreSpentOnceMore(t *testing.T) {
 	t.Parallel()
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		daily(i, cfg)
 		cfg.OnFailure = "serve"
 	}))

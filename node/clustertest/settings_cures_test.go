@@ -8,7 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/node"
+	"sluice/node/adminapi"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 )
 
@@ -37,7 +38,7 @@ func TestSettings_CureForAChildKeepsTheGuard(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
-			m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+			m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 				nodetest.Generous(i, cfg)
 			})).Members[0]
 			var key struct{ Key string }
@@ -48,7 +49,7 @@ func TestSettings_CureForAChildKeepsTheGuard(t *testing.T) {
 					upstream.URL, list(test.guarded), list(rules))
 			}
 			text := file(test.own + condition)
-			refusal := settingsCall(t, m, http.MethodPut, "/v1/settings", node.SettingsPut{Text: &text, ExpectedVersion: new(uint64)}, new(node.SettingsApplied))
+			refusal := settingsCall(t, m, http.MethodPut, "/v1/settings", adminapi.SettingsPut{Text: &text, ExpectedVersion: new(uint64)}, new(adminapi.SettingsApplied))
 			cure := fmt.Sprint(refusal.Detail, refusal.Errors)
 
 			var cured []string

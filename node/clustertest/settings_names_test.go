@@ -12,7 +12,8 @@ import (
 	"sluice/authapi/effects"
 	"sluice/authapi/explain"
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/adminapi"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 )
 
@@ -46,7 +47,7 @@ func newSeller(t *testing.T) *seller {
 	type object = map[string]any
 	upstream := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	t.Cleanup(upstream.Close)
-	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		cfg.Console.Public = false // or each change would have a note about it
 	}))
@@ -90,8 +91,8 @@ func (s *seller) apply(replace ...string) []string {
 
 func (s *seller) rollBack(to uint64) []string {
 	s.t.Helper()
-	var out node.SettingsApplied
-	nodetest.Exchange(s.t, "POST", s.url("/settings/rollback"), "", node.SettingsRollback{Version: &to, ExpectedVersion: &s.version}, &out, 200)
+	var out adminapi.SettingsApplied
+	nodetest.Exchange(s.t, "POST", s.url("/settings/rollback"), "", adminapi.SettingsRollback{Version: &to, ExpectedVersion: &s.version}, &out, 200)
 	s.version = out.Version
 	return out.Notes
 }
@@ -119,7 +120,7 @@ func (s *seller) shows(path string, texts ...string) {
 }
 
 // warnings returns the notes of a plan that are not rows of its effects.
-func warnings(plan *node.SettingsApplied) []string {
+func warnings(plan *adminapi.SettingsApplied) []string {
 	return slices.DeleteFunc(slices.Clone(plan.Notes), func(note string) bool {
 		return slices.ContainsFunc(plan.Effects, func(e effects.Effect) bool { return e.Text == note })
 	})
@@ -188,10 +189,10 @@ func TestSettings_SayWhoLosesWhat(t *testing.T) {
 	issuer := func(more string) []string {
 		return []string{"plans.basic =", `auth.issuers = [{ issuer = "https://a.example/", audience = "api"` + more + " }]\nplans.basic ="}
 	}
-	check := func(replace []string) *node.SettingsApplied {
-		var plan node.SettingsApplied
+	check := func(replace []string) *adminapi.SettingsApplied {
+		var plan adminapi.SettingsApplied
 		text := strings.NewReplacer(replace...).Replace(s.text)
-		nodetest.Exchange(t, "POST", s.url("/settings/check"), "", node.SettingsCheck{Text: &text}, &plan, 200)
+		nodetest.Exchange(t, "POST", s.url("/settings/check"), "", adminapi.SettingsCheck{Text: &text}, &plan, 200)
 		return &plan
 	}
 	for _, test := range []struct{ replace, want []string }{
@@ -243,7 +244,7 @@ func TestStatus_WarnsAfterAChangeOfTheFiles_Long(t *testing.T) {
 	plan := m.Config.Plans["gold"]
 	for _, plan.OriginalName = range []string{"", "gold"} {
 		c.Stop(0)
-		m.Config.Plans = map[string]node.RuleConfig{"premium": plan}
+		m.Config.Plans = map[string]config.RuleConfig{"premium": plan}
 		c.Start(0)
 		c.WaitReady()
 		status, err := nodetest.ClusterStatus(m)

@@ -5,7 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/node"
+	"sluice/authapi/web"
+	"sluice/node/adminapi"
 	"sluice/node/nodetest"
 	"sluice/raftfsm/state"
 )
@@ -34,10 +35,10 @@ func TestSettings_RefusalsAndNotes(t *testing.T) {
 			"[[routes]]\nhost = \"b.example\"\npath = \"/\"\nrules = [{ methods = [\"GET\"], anonymous = true }]\n",
 			note: "These hosts have unequal routes", removes: "the live section limits.user"},
 	} {
-		var checked, applied node.SettingsApplied
-		for _, p := range []node.AdminProblem{
-			settingsCall(t, m, http.MethodPost, "/v1/settings/check", node.SettingsCheck{Text: &test.text}, &checked),
-			settingsCall(t, m, http.MethodPut, "/v1/settings", node.SettingsPut{Text: &test.text, ExpectedVersion: &version, Prune: true}, &applied),
+		var checked, applied adminapi.SettingsApplied
+		for _, p := range []web.AdminProblem{
+			settingsCall(t, m, http.MethodPost, "/v1/settings/check", adminapi.SettingsCheck{Text: &test.text}, &checked),
+			settingsCall(t, m, http.MethodPut, "/v1/settings", adminapi.SettingsPut{Text: &test.text, ExpectedVersion: &version, Prune: true}, &applied),
 		} {
 			if (p.Code != "") != (test.refusal != "") || !strings.Contains(p.Detail, test.refusal) {
 				t.Fatalf("%q: got the refusal %q, want %q", test.text, p.Detail, test.refusal)
@@ -54,7 +55,7 @@ func TestSettings_RefusalsAndNotes(t *testing.T) {
 		wantNotes(t, warnings(&checked), want...)
 		wantNotes(t, warnings(&applied), want...)
 	}
-	if p := nodetest.AdminCall(t, m, "/v1/settings/rollback", node.SettingsRollback{Version: new(uint64), ExpectedVersion: &version}, new(any)); p.Code != "" {
+	if p := nodetest.AdminCall(t, m, "/v1/settings/rollback", adminapi.SettingsRollback{Version: new(uint64), ExpectedVersion: &version}, new(any)); p.Code != "" {
 		t.Errorf("rollback to version 0: %s", p.Error())
 	}
 }
@@ -76,7 +77,7 @@ func TestSettings_CountOwnersWhoLoseAPlan(t *testing.T) {
 			t.Fatal(p.Detail)
 		}
 	}
-	var plan node.SettingsApplied
-	settingsCall(t, m, http.MethodPost, "/v1/settings/check", node.SettingsCheck{Text: new("[plans.free]\nlimit = 1\n")}, &plan)
+	var plan adminapi.SettingsApplied
+	settingsCall(t, m, http.MethodPost, "/v1/settings/check", adminapi.SettingsCheck{Text: new("[plans.free]\nlimit = 1\n")}, &plan)
 	wantNotes(t, warnings(&plan), "plans.pro is removed: 2 owners lose their plan", "This removes the plan pro.")
 }

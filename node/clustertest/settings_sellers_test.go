@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/node"
+	"sluice/node/adminapi"
 	"sluice/node/nodetest"
 	"sluice/raftfsm/state"
 )
@@ -20,9 +20,9 @@ func ofSeller(id string) string { return `, claims.owner = "org", seller = "` + 
 // preview returns the warnings about the first version with some texts replaced.
 func (s *seller) preview(replace ...string) []string {
 	s.t.Helper()
-	var plan node.SettingsApplied
+	var plan adminapi.SettingsApplied
 	text := strings.NewReplacer(replace...).Replace(s.text)
-	nodetest.Exchange(s.t, "POST", s.url("/settings/check"), "", node.SettingsCheck{Text: &text}, &plan, 200)
+	nodetest.Exchange(s.t, "POST", s.url("/settings/check"), "", adminapi.SettingsCheck{Text: &text}, &plan, 200)
 	return warnings(&plan)
 }
 

@@ -12,14 +12,17 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi"
+	"sluice/authapi/operator"
+	"sluice/authapi/web"
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/adminapi"
+	"sluice/node/config"
 	"sluice/node/nodetest"
+	"sluice/node/tomlfile"
 )
 
 // settingsCall is one call about settings.
-func settingsCall(t *testing.T, m *nodetest.Member, method, path string, body, out any) (problem node.AdminProblem) {
+func settingsCall(t *testing.T, m *nodetest.Member, method, path string, body, out any) (problem web.AdminProblem) {
 	t.Helper()
 	data, err := json.Marshal(body)
 	if err != nil {
@@ -45,10 +48,10 @@ func settingsCall(t *testing.T, m *nodetest.Member, method, path string, body, o
 }
 
 // put applies settings through a member and wants that to be done.
-func put(t *testing.T, m *nodetest.Member, expected uint64, text string) node.SettingsApplied {
+func put(t *testing.T, m *nodetest.Member, expected uint64, text string) adminapi.SettingsApplied {
 	t.Helper()
-	var out node.SettingsApplied
-	if p := settingsCall(t, m, http.MethodPut, "/v1/settings", node.SettingsPut{Text: &text, ExpectedVersion: &expected, Prune: true}, &out); p.Code != "" {
+	var out adminapi.SettingsApplied
+	if p := settingsCall(t, m, http.MethodPut, "/v1/settings", adminapi.SettingsPut{Text: &text, ExpectedVersion: &expected, Prune: true}, &out); p.Code != "" {
 		t.Fatalf("put: %s", p.Error())
 	}
 	return out
@@ -90,7 +93,7 @@ func TestSettings_ApplyAndRollBack(t *testing.T) {
 			return nil
 		})
 	}
-	get := func(i int) (s node.Settings) {
+	get := func(i int) (s adminapi.Settings) {
 		t.Helper()
 		if p := nodetest.AdminCall(t, c.Members[i], "/v1/settings", nil, &s); p.Code != "" {
 			t.Fatal(p.Error())
@@ -124,8 +127,8 @@ func TestSettings_ApplyAndRollBack(t *testing.T) {
 		{first, 9, http.StatusConflict, "at version 2, not 9"},
 		{"[limits.anonymous]\nlimit = -5\n[http]\nlisten = \":1\"", 2, http.StatusUnprocessableEntity, "settings:2:1: limits.anonymous.limit"},
 	} {
-		var out node.SettingsApplied
-		p := settingsCall(t, c.Members[0], http.MethodPut, "/v1/settings", node.SettingsPut{Text: &test.text, ExpectedVersion: &test.expected}, &out)
+		var out adminapi.SettingsApplied
+		p := settingsCall(t, c.Members[0], http.MethodPut, "/v1/settings", adminapi.SettingsPut{Text: &test.text, ExpectedVersion: &test.expected}, &out)
 		if p.Status != test.status || !strings.Contains(p.Detail, test.want) {
 			t.Errorf("%q at %d: got %+v, want %d, %s", test.text, test.expected, p, test.status, test.want)
 		}
@@ -143,9 +146,9 @@ func TestSettings_ApplyAndRollBack(t *testing.T) {
 		}
 	}
 	for path, body := range map[string]any{
-		"/v1/settings":          node.SettingsPut{},
-		"/v1/settings/rollback": node.SettingsRollback{},
-		"/v1/settings/check":    node.SettingsCheck{},
+		"/v1/settings":          adminapi.SettingsPut{},
+		"/v1/settings/rollback": adminapi.SettingsRollback{},
+		"/v1/settings/check":    adminapi.SettingsCheck{},
 	} {
 		method := http.MethodPost
 		if path == "/v1/settings" {
@@ -158,9 +161,9 @@ func TestSettings_ApplyAndRollBack(t *testing.T) {
 	everywhere("12")
 
 	// A check tells what would change, and changes nothing.
-	var plan node.SettingsPlan
+	var plan adminapi.SettingsPlan
 	one := uint64(1)
-	if p := settingsCall(t, c.Members[0], http.MethodPost, "/v1/settings/check", node.SettingsCheck{Version: &one}, &plan); p.Code != "" {
+	if p := settingsCall(t, c.Members[0], http.MethodPost, "/v1/settings/check", adminapi.SettingsCheck{Version: &one}, &plan); p.Code != "" {
 		t.Fatal(p.Error())
 	}
 	var lines []string
@@ -172,12 +175,12 @@ func TestSettings_ApplyAndRollBack(t *testing.T) {
 	}
 
 	two := uint64(2)
-	var back node.SettingsApplied
-	if p := settingsCall(t, c.Members[0], http.MethodPost, "/v1/settings/rollback", node.SettingsRollback{Version: &one, ExpectedVersion: &two}, &back); p.Code != "" || back.Version != 3 || !back.Applied {
+	var back adminapi.SettingsApplied
+	if p := settingsCall(t, c.Members[0], http.MethodPost, "/v1/settings/rollback", adminapi.SettingsRollback{Version: &one, ExpectedVersion: &two}, &back); p.Code != "" || back.Version != 3 || !back.Applied {
 		t.Fatalf("rollback: %+v, %s", back, p.Error())
 	}
 	everywhere("11")
-	var versions node.SettingsVersions
+	var versions adminapi.SettingsVersions
 	if p := nodetest.AdminCall(t, c.Members[2], "/v1/settings/versions", nil, &versions); p.Code != "" {
 		t.Fatal(p.Error())
 	}
@@ -197,7 +200,7 @@ func TestSettings_ApplyAndRollBack(t *testing.T) {
 	case v[1].AppliedAt == nil:
 		t.Error("version 2: AppliedAt is nil, want a value")
 	}
-	var old node.Settings
+	var old adminapi.Settings
 	if p := nodetest.AdminCall(t, c.Members[2], "/v1/settings/versions/2", nil, &old); p.Code != "" || old.Text != second || old.Running != 3 {
 		t.Errorf("version 2: %+v, %+v", old, p)
 	}
@@ -205,12 +208,12 @@ func TestSettings_ApplyAndRollBack(t *testing.T) {
 		t.Errorf("version 4: %+v", p)
 	}
 	zero := uint64(0)
-	if p := settingsCall(t, c.Members[0], http.MethodPost, "/v1/settings/rollback", node.SettingsRollback{Version: &two, ExpectedVersion: &two}, &back); p.Status != http.StatusConflict {
+	if p := settingsCall(t, c.Members[0], http.MethodPost, "/v1/settings/rollback", adminapi.SettingsRollback{Version: &two, ExpectedVersion: &two}, &back); p.Status != http.StatusConflict {
 		t.Errorf("a rollback by whoever has not seen the newest: %+v", p)
 	}
 
 	// Each change is in the operators' log, and nothing else is.
-	var audit authapi.AuditPage
+	var audit operator.AuditPage
 	if p := nodetest.AdminCall(t, c.Members[1], "/v1/audit?event=policy.*", nil, &audit); p.Code != "" || len(audit.Data) != 3 {
 		t.Fatalf("audit: %+v, %s", audit, p.Error())
 	}
@@ -240,7 +243,7 @@ func TestSettings_ApplyAndRollBack(t *testing.T) {
 	c.WaitReady()
 	everywhere("12")
 	four := uint64(4)
-	if p := settingsCall(t, c.Members[down], http.MethodPost, "/v1/settings/rollback", node.SettingsRollback{Version: &zero, ExpectedVersion: &four}, &back); p.Code != "" || back.Version != 5 {
+	if p := settingsCall(t, c.Members[down], http.MethodPost, "/v1/settings/rollback", adminapi.SettingsRollback{Version: &zero, ExpectedVersion: &four}, &back); p.Code != "" || back.Version != 5 {
 		t.Fatalf("back to none: %+v, %s", back, p.Error())
 	}
 	everywhere("10")
@@ -253,7 +256,7 @@ func TestSettings_ApplyAndRollBack(t *testing.T) {
 	c.WaitReady()
 	everywhere("11")
 	nodetest.WaitFor(t, "the status of all members", func() error {
-		var status node.ClusterStatus
+		var status adminapi.ClusterStatus
 		if p := nodetest.AdminCall(t, c.Members[0], "/v1/cluster", nil, &status); p.Code != "" {
 			return &p
 		}
@@ -271,16 +274,16 @@ func TestSettings_ApplyAndRollBack(t *testing.T) {
 func TestSettings_OtherNodesConfiguration_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Admin(i, cfg)
 		if i == 2 {
-			cfg.Plans = map[string]node.RuleConfig{"own": cfg.Limits.User}
-			cfg.Limits.Policies = []node.PolicyConfig{{Name: "of-own", By: []string{"organization"}, Plans: []string{"own"}, RuleConfig: cfg.Limits.User}}
+			cfg.Plans = map[string]config.RuleConfig{"own": cfg.Limits.User}
+			cfg.Limits.Policies = []config.PolicyConfig{{Name: "of-own", By: []string{"organization"}, Plans: []string{"own"}, RuleConfig: cfg.Limits.User}}
 		}
 	}))
 	const other = "[limits.anonymous]\nlimit = 4\n[plans.other]\nlimit = 5\n"
 	text, zero := other, uint64(0)
-	p := settingsCall(t, c.Members[0], http.MethodPut, "/v1/settings", node.SettingsPut{Text: &text, ExpectedVersion: &zero}, new(any))
+	p := settingsCall(t, c.Members[0], http.MethodPut, "/v1/settings", adminapi.SettingsPut{Text: &text, ExpectedVersion: &zero}, new(any))
 	if p.Status != http.StatusUnprocessableEntity || !strings.Contains(p.Detail, "(node3) cannot take these settings") || !strings.Contains(p.Detail, "limits.policies[0].plans[0]") {
 		t.Fatalf("got %+v", p)
 	}
@@ -302,7 +305,7 @@ func TestSettings_OtherNodesConfiguration_Long(t *testing.T) {
 	if got := nodetest.Verify(t, c.Members[2], "192.0.2.1"); got != http.StatusServiceUnavailable {
 		t.Errorf("the node responds with %d under the settings that it had before", got)
 	}
-	var s node.Settings
+	var s adminapi.Settings
 	if p := nodetest.AdminCall(t, c.Members[2], "/v1/settings", nil, &s); p.Code != "" || s.Running != 1 || s.Version != 2 || !strings.Contains(s.Problem, "plans[0]") {
 		t.Errorf("settings %+v, %+v", s, p)
 	}
@@ -321,11 +324,11 @@ func TestSettings_OldLimitEndsWithTheHorizon_Long(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for a horizon")
 	}
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Admin(i, cfg)
 		cfg.TrustedProxies = []string{"127.0.0.0/8"}
-		cfg.Limits.Anonymous = node.RuleConfig{Limit: 1000, Window: node.Duration(time.Second), Algorithm: "fixed_window"}
-		cfg.Limits.Lease = node.Duration(nodetest.ShortLease)
+		cfg.Limits.Anonymous = config.RuleConfig{Limit: 1000, Window: tomlfile.Duration(time.Second), Algorithm: "fixed_window"}
+		cfg.Limits.Lease = tomlfile.Duration(nodetest.ShortLease)
 	}))
 	down := c.Followers()[0]
 	if got := nodetest.Verify(t, c.Members[down], "192.0.2.1"); got != http.StatusOK {
@@ -390,7 +393,7 @@ func TestSettings_LimitsChangeUnderLoad_Long(t *testing.T) {
 	text := func(limit int) string {
 		return fmt.Sprintf("[limits.anonymous]\nlimit = %d\nwindow = \"1s\"\nalgorithm = \"fixed_window\"\n[limits.documents]\nlimit = %d\nwindow = \"1s\"\n", limit, limit)
 	}
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Admin(i, cfg)
 		cfg.TrustedProxies = []string{"127.0.0.0/8"}
 	}))

@@ -16,8 +16,8 @@ import (
 	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
 
 	"sluice/authapi/operator"
-	"sluice/node"
 	"sluice/node/adminapi"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 	"sluice/node/webhook"
 	"sluice/raftfsm/state"
@@ -69,7 +69,7 @@ func (s *receivers) want(ids ...string) {
 }
 
 // waitStatus waits until the status lists these webhooks, each as its name, its pending events and its problem.
-func waitStatus(t *testing.T, m *nodetest.Member, want ...string) (status node.ClusterStatus) {
+func waitStatus(t *testing.T, m *nodetest.Member, want ...string) (status adminapi.ClusterStatus) {
 	t.Helper()
 	nodetest.WaitFor(t, fmt.Sprintf("the webhooks are %q", want), func() (err error) {
 		if status, err = nodetest.ClusterStatus(m); err != nil {
@@ -94,7 +94,7 @@ func TestDelivery_ACorrectedURLGetsThePendingEvents(t *testing.T) {
 	t.Cleanup(server.Close)
 	file := filepath.Join(t.TempDir(), "secret")
 	nodetest.WriteFiles(t, map[string][]byte{file: []byte(strings.Join(secrets, "\n"))})
-	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Admin(i, cfg)
 		cfg.Webhooks = []webhook.Entry{{URL: server.URL + "/moved", SecretFile: file, Events: []string{"quota.*", "balance.*"}, Organizations: []string{"org_a"}}}
 	})).Members[0]
@@ -118,7 +118,7 @@ func TestDelivery_ACorrectedURLGetsThePendingEvents(t *testing.T) {
 	waitFor("/moved", 2, 0)
 	cfg := m.Config
 	cfg.Webhooks = []webhook.Entry{{URL: server.URL + "/good", SecretFile: file, Events: []string{"quota.*"}, Organizations: []string{"org_a"}}}
-	if err := m.Node.Reload(func() (node.Config, error) { return cfg, nil }); err != nil {
+	if err := m.Node.Reload(func() (config.Config, error) { return cfg, nil }); err != nil {
 		t.Fatal(err)
 	}
 	waitFor("/good", 0, 1)
@@ -135,7 +135,7 @@ func TestDelivery(t *testing.T) {
 	entry := func(name, path string) webhook.Entry {
 		return webhook.Entry{Name: name, URL: server.URL + path + "?code=hush", SecretFile: file, Events: []string{"quota.*"}, Organizations: []string{"org_a"}}
 	}
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Admin(i, cfg)
 		cfg.Webhooks = []webhook.Entry{entry("a", "/hangs"), entry("b", "/moved"), entry("c", "/good")}
 	}))
@@ -143,7 +143,7 @@ func TestDelivery(t *testing.T) {
 	reload := func(m *nodetest.Member) {
 		cfg := m.Config
 		cfg.Webhooks = []webhook.Entry{entry("b", "/good")}
-		if err := m.Node.Reload(func() (node.Config, error) { return cfg, nil }); err != nil {
+		if err := m.Node.Reload(func() (config.Config, error) { return cfg, nil }); err != nil {
 			t.Fatal(err)
 		}
 	}

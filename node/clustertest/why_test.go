@@ -19,8 +19,8 @@ import (
 	"sluice/authapi/requestlog"
 	"sluice/limiter"
 	"sluice/limiter/longtest"
-	"sluice/node"
 	"sluice/node/adminapi"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 	"sluice/node/peer"
 )
@@ -257,7 +257,7 @@ func newHistory(t *testing.T, nodes int, seed uint64) *history {
 	clock := func(int) func() time.Time {
 		return func() time.Time { return time.Now().Add(time.Duration(h.ahead.Load())) }
 	}
-	h.cluster = nodetest.Start(t, nodes, nodetest.WithClock(clock), nodetest.WithConfig(func(i int, cfg *node.Config) {
+	h.cluster = nodetest.Start(t, nodes, nodetest.WithClock(clock), nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		cfg.TrustedProxies = []string{"127.0.0.0/8"}
 	}))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/edge/identity"
 	"sluice/authapi/grpcapi"
 	"sluice/authapi/usage/meter"
 	"sluice/limiter"
@@ -179,7 +180,7 @@ func convertedSettings(t *testing.T) map[string]arrival {
 	}
 	ca, token := write(t, string(authority.Certificate)), secret.New()
 	tokenFile := write(t, token)
-	remote, _ := authapi.IdentityPreset("remote")
+	remote, _ := identity.Preset("remote")
 	return map[string]arrival{
 		"trusted_proxies":         {"10.0.0.0/8", ".TrustedProxies", "[10.0.0.0/8]"},
 		"limits.exempt_networks":  {"10.0.0.0/8", ".Limits.ExemptNetworks", "[10.0.0.0/8]"},

@@ -93,7 +93,7 @@ var keyPrefix = regexp.MustCompile(`^[A-Za-z0-9._-]{3,32}$`)
 
 func (v *validator) auth() {
 	a := v.c.Auth
-	v.between("auth.token_ttl", a.TokenTTL, tomlfile.Duration(time.Second), tomlfile.Duration(authapi.MaxTokenTTL))
+	v.between("auth.token_ttl", a.TokenTTL, tomlfile.Duration(time.Second), tomlfile.Duration(credential.MaxTokenTTL))
 	v.between("auth.refresh_ttl", a.RefreshTTL, tomlfile.Duration(time.Second), 3650*day)
 	if a.RefreshTTL <= a.TokenTTL {
 		v.fail("auth.refresh_ttl", "%s is not longer than %s, which is %s: a refresh token would expire before the token that it renews",
@@ -200,7 +200,7 @@ func (c AuthConfig) api() authapi.AuthConfig {
 		Introspectors:        slices.Clone(c.Introspectors),
 		NoCredentialCache:    !c.CredentialCache,
 		CredentialCacheBytes: c.CredentialCacheBytes,
-		Argon2: authapi.Argon2Config{
+		Argon2: password.Argon2Config{
 			MemoryKiB:   uint32(c.Argon2.MemoryKiB),
 			Iterations:  uint32(c.Argon2.Iterations),
 			Parallelism: uint8(c.Argon2.Parallelism),

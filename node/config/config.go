@@ -34,6 +34,7 @@ import (
 	"strings"
 
 	"sluice/authapi"
+	"sluice/authapi/edge/conn"
 	"sluice/authapi/policy"
 	"sluice/node/accesslog"
 	"sluice/node/config/netname"
@@ -196,7 +197,7 @@ func (v *validator) general() {
 	}
 	for i, text := range v.c.NAT64Prefixes {
 		prefix, err := netip.ParsePrefix(text)
-		if err != nil || !prefix.Addr().Is6() || prefix.Addr().Is4In6() || !authapi.ValidNAT64Bits(prefix.Bits()) {
+		if err != nil || !prefix.Addr().Is6() || prefix.Addr().Is4In6() || !conn.ValidNAT64Bits(prefix.Bits()) {
 			v.fail(fmt.Sprintf("nat64_prefixes[%d]", i), "want an IPv6 prefix of 32, 40, 48, 56, 64 or 96 bits, as in 2001:db8:64::/96, not %s", logging.Quote(text))
 		}
 	}

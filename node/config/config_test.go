@@ -15,7 +15,7 @@ import (
 
 	"github.com/pelletier/go-toml/v2"
 
-	"sluice/authapi"
+	"sluice/authapi/account/oauth"
 	"sluice/node/config/netname"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
@@ -529,7 +529,7 @@ client_secret_file = "acme.secret"
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []authapi.OAuthProvider{
+	want := []oauth.Provider{
 		{Name: "google", Kind: "oidc", ClientID: "g", ClientSecret: "from a file", Scopes: []string{}},
 		{Name: "acme", Kind: "oidc", ClientID: "a", ClientSecret: "from the environment", Issuer: "https://login.acme.example", Scopes: []string{}},
 		{Name: "hub", Kind: "github", ClientID: "h", ClientSecret: "s", AuthURL: "https://hub.example/a", TokenURL: "https://hub.example/t",

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"sluice/authapi"
+	"sluice/authapi/policy"
 	"sluice/node/logging"
 )
 
@@ -44,18 +44,18 @@ func (v *validator) descriptors() {
 	seen := map[string]int{}
 	for i, d := range all {
 		key := fmt.Sprintf("limits.descriptors[%d]", i)
-		if n := len(d.Domain); n < 1 || n > authapi.MaxEntryText {
-			v.fail(key+".domain", "want 1 to %d bytes", authapi.MaxEntryText)
+		if n := len(d.Domain); n < 1 || n > policy.MaxEntryText {
+			v.fail(key+".domain", "want 1 to %d bytes", policy.MaxEntryText)
 		}
-		if n := len(d.Entries); n < 1 || n > authapi.MaxEntries {
-			v.fail(key+".entries", "want 1 to %d entries, not %d", authapi.MaxEntries, n)
+		if n := len(d.Entries); n < 1 || n > policy.MaxEntries {
+			v.fail(key+".entries", "want 1 to %d entries, not %d", policy.MaxEntries, n)
 		}
 		for j, e := range d.Entries {
-			if n := len(e.Key); n < 1 || n > authapi.MaxEntryText {
-				v.fail(fmt.Sprintf("%s.entries[%d].key", key, j), "want 1 to %d bytes", authapi.MaxEntryText)
+			if n := len(e.Key); n < 1 || n > policy.MaxEntryText {
+				v.fail(fmt.Sprintf("%s.entries[%d].key", key, j), "want 1 to %d bytes", policy.MaxEntryText)
 			}
-			if len(e.Value) > authapi.MaxEntryText {
-				v.fail(fmt.Sprintf("%s.entries[%d].value", key, j), "want up to %d bytes", authapi.MaxEntryText)
+			if len(e.Value) > policy.MaxEntryText {
+				v.fail(fmt.Sprintf("%s.entries[%d].value", key, j), "want up to %d bytes", policy.MaxEntryText)
 			}
 		}
 		p, known := policies[d.Policy]

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"strings"
 
-	"sluice/authapi"
+	"sluice/authapi/edge/identity"
 	"sluice/node/logging"
 )
 
@@ -30,8 +30,8 @@ type IdentityHeadersConfig struct {
 var defaultIdentityHeaders = IdentityHeadersConfig{Preset: "x-auth"}
 
 // names returns the header names in effect. The preset must be valid.
-func (c IdentityHeadersConfig) names() authapi.IdentityHeaders {
-	h, _ := authapi.IdentityPreset(c.Preset)
+func (c IdentityHeadersConfig) names() identity.Headers {
+	h, _ := identity.Preset(c.Preset)
 	h.Method, h.User = cmp.Or(c.Method, h.Method), cmp.Or(c.User, h.User)
 	h.Organization, h.Key, h.Scopes = cmp.Or(c.Organization, h.Organization), cmp.Or(c.Key, h.Key), cmp.Or(c.Scopes, h.Scopes)
 	h.Issuer, h.Username, h.Email, h.Role = cmp.Or(c.Issuer, h.Issuer), c.Username, c.Email, c.Role
@@ -53,7 +53,7 @@ func (c IdentityHeadersConfig) names() authapi.IdentityHeaders {
 func (v *validator) identityHeaders() {
 	c := v.c.IdentityHeaders
 	v.oneOf("identity_headers.preset", c.Preset, "x-auth", "x-auth-request", "remote")
-	if _, ok := authapi.IdentityPreset(c.Preset); !ok {
+	if _, ok := identity.Preset(c.Preset); !ok {
 		return
 	}
 	h := c.names()
@@ -66,7 +66,7 @@ func (v *validator) identityHeaders() {
 			continue // only those without a default can be
 		}
 		key, lower := "identity_headers."+name.key, strings.ToLower(name.value)
-		if problem := authapi.IdentityHeaderProblem(name.value); problem != "" {
+		if problem := identity.NameProblem(name.value); problem != "" {
 			v.fail(key, "%s, not %s", problem, logging.Quote(name.value))
 		} else if first, twice := seen[lower]; twice {
 			v.fail(key, "%s is the name of %s as well", name.value, v.also(first))

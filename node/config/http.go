@@ -9,6 +9,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apiconfig"
+	"sluice/authapi/web"
 	"sluice/node/config/netname"
 	"sluice/node/config/routes"
 	"sluice/node/internal/finding"
@@ -112,7 +113,7 @@ type CORSConfig struct {
 }
 
 func defaultCORS() CORSConfig {
-	return CORSConfig{Origins: []string{}, MaxAge: tomlfile.Duration(authapi.DefaultCORSMaxAge)}
+	return CORSConfig{Origins: []string{}, MaxAge: tomlfile.Duration(web.DefaultCORSMaxAge)}
 }
 
 func (v *validator) cors() {
@@ -125,8 +126,8 @@ func (v *validator) cors() {
 	v.between("cors.max_age", v.c.CORS.MaxAge, 0, day)
 }
 
-func (c CORSConfig) api() authapi.CORSConfig {
-	return authapi.CORSConfig{Origins: slices.Clone(c.Origins), MaxAge: c.MaxAge.D()}
+func (c CORSConfig) api() web.CORSConfig {
+	return web.CORSConfig{Origins: slices.Clone(c.Origins), MaxAge: c.MaxAge.D()}
 }
 
 // servedAPIHosts returns api_hosts, with this node's address if a peer's is listed. A new node gets a copy of another node's file,

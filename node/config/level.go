@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi"
+	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/node/config/routes"
 	"sluice/node/issuers"
@@ -71,7 +71,7 @@ func (c *Config) limitValuesLevel() uint64 {
 		level = calendarLevel
 	}
 	for _, p := range c.Limits.Policies {
-		if slices.Contains(p.By, string(authapi.ByOwner)) {
+		if slices.Contains(p.By, string(policy.ByOwner)) {
 			level = max(level, byOwnerLevel)
 		}
 		if p.byChoice() {
@@ -83,7 +83,7 @@ func (c *Config) limitValuesLevel() uint64 {
 		if slices.ContainsFunc(p.By, func(d string) bool { return route.Choice(d).IsParameter() }) {
 			level = max(level, byParameterLevel)
 		}
-		if slices.Contains(p.By, string(authapi.ByCheck)) && len(p.PlanLimits) > 0 {
+		if slices.Contains(p.By, string(policy.ByCheck)) && len(p.PlanLimits) > 0 {
 			level = max(level, checkPlansLevel)
 		}
 		if p.windowless() {

@@ -128,7 +128,7 @@ func (v *validator) limits() {
 		if !planName.MatchString(name) {
 			v.fail("plans."+name, "want a name of up to 63 lower-case letters, digits, dashes and underscores")
 		}
-		if name == authapi.PlanNone {
+		if name == policy.PlanNone {
 			v.fail("plans."+name, "%s stands for organizations without a plan in limits.policies", logging.Quote(name))
 		}
 	}
@@ -220,10 +220,10 @@ func (c LimitsConfig) Limiter() limiter.Config {
 }
 
 // apiLimits maps the policies.
-func (c *Config) apiLimits() (authapi.LimitConfig, error) {
-	limit := authapi.LimitConfig{Plans: make(map[string]limiter.Rule, len(c.Plans)), DebugHeader: c.Limits.DebugHeader}
+func (c *Config) apiLimits() (policy.LimitConfig, error) {
+	limit := policy.LimitConfig{Plans: make(map[string]limiter.Rule, len(c.Plans)), DebugHeader: c.Limits.DebugHeader}
 	limit.OriginalPlanNames = map[string]string{}
-	limit.KeyCeiling = authapi.KeyCeiling(c.Limits.KeyCeiling)
+	limit.KeyCeiling = policy.KeyCeiling(c.Limits.KeyCeiling)
 	limit.IPv6Prefix = c.Limits.IPv6Prefix
 	var err error
 	if limit.ExemptNetworks, err = netname.Prefixes(c.Limits.ExemptNetworks); err != nil {
@@ -258,7 +258,7 @@ func (c *Config) apiLimits() (authapi.LimitConfig, error) {
 		}
 	}
 	for i, p := range c.Limits.Policies {
-		policy := authapi.Policy{
+		converted := policy.Policy{
 			Name: p.Name, Layers: slices.Clone(p.Layers), Routes: slices.Clone(p.Routes), Plans: slices.Clone(p.Plans), Shadow: p.Shadow,
 			Environments: append([]string(nil), p.Environments...), Hold: p.Hold, HoldPerKiB: p.HoldPerKiB, LowAt: p.LowAt,
 			Methods: c.withMeantMethods(p.Methods), PlanLimits: maps.Clone(p.PlanLimits), Refund: slices.Clone(p.Refund), NotifyAt: slices.Clone(p.NotifyAt),
@@ -268,20 +268,20 @@ func (c *Config) apiLimits() (authapi.LimitConfig, error) {
 				Tokens: p.TokenPrices.sheet(), Default: p.CostDefault, PerEvent: p.CostPerEvent,
 			},
 		}
-		policy.OriginalName = p.OriginalName
-		policy.When = p.conditions()
+		converted.OriginalName = p.OriginalName
+		converted.When = p.conditions()
 		for _, by := range p.By {
-			policy.By = append(policy.By, authapi.Dimension(by))
+			converted.By = append(converted.By, policy.Dimension(by))
 		}
-		if policy.Rule, err = p.rule(); err != nil {
+		if converted.Rule, err = p.rule(); err != nil {
 			return limit, fmt.Errorf("limits.policies[%d]: %w", i, err)
 		}
-		limit.Policies = append(limit.Policies, policy)
+		limit.Policies = append(limit.Policies, converted)
 	}
 	for _, d := range c.Limits.Descriptors {
-		rule := authapi.DescriptorRule{Domain: d.Domain, Policy: d.Policy, Unlimited: d.Unlimited}
+		rule := policy.DescriptorRule{Domain: d.Domain, Policy: d.Policy, Unlimited: d.Unlimited}
 		for _, e := range d.Entries {
-			rule.Entries = append(rule.Entries, authapi.DescriptorEntry(e))
+			rule.Entries = append(rule.Entries, policy.DescriptorEntry(e))
 		}
 		limit.Descriptors = append(limit.Descriptors, rule)
 	}

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/authapi"
+	"sluice/authapi/policy/route"
 	"sluice/raftfsm/state"
 )
 
@@ -75,7 +75,7 @@ rules = [{ methods = ["*"], anonymous = true }]
 	if c.Limits.User.Limit != 70 || len(c.Limits.Policies) != 0 || len(c.Plans) != 1 || c.Plans["silver"].Window != c.Limits.APIKey.Window {
 		t.Errorf("user %+v, policies %+v, plans %+v", c.Limits.User, c.Limits.Policies, c.Plans)
 	}
-	if len(c.Routes) != 1 || c.Routes[0].Name != "x" || c.Routes[0].Timeout.D() != authapi.DefaultRouteTimeout || c.Routes[0].Rules[0].Cost != 1 {
+	if len(c.Routes) != 1 || c.Routes[0].Name != "x" || c.Routes[0].Timeout.D() != route.DefaultRouteTimeout || c.Routes[0].Rules[0].Cost != 1 {
 		t.Errorf("routes %+v", c.Routes)
 	}
 	if got := fmt.Sprintf("%+v", base.liveValues()); got != was {

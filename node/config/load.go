@@ -12,7 +12,8 @@ import (
 	"strconv"
 	"strings"
 
-	"sluice/authapi"
+	"sluice/authapi/account/oauth"
+	"sluice/authapi/web"
 	"sluice/limiter/durable"
 	"sluice/node/config/netname"
 	"sluice/node/config/routes"
@@ -179,7 +180,7 @@ func (c *Config) resolve(path string) error {
 // the configuration would show a value that is not in force.
 func (c *Config) fillEntries() {
 	defer c.fillTimeouts() // they depend on the policies
-	c.CORS.MaxAge = cmp.Or(c.CORS.MaxAge, tomlfile.Duration(authapi.DefaultCORSMaxAge))
+	c.CORS.MaxAge = cmp.Or(c.CORS.MaxAge, tomlfile.Duration(web.DefaultCORSMaxAge))
 	c.Usage.MaxRowsPerDay = cmp.Or(c.Usage.MaxRowsPerDay, defaultUsage.MaxRowsPerDay)
 	c.Auth.MaxAccountBytes = cmp.Or(c.Auth.MaxAccountBytes, state.DefaultMaxTenantBytes)
 	c.fillIssuers()
@@ -230,7 +231,7 @@ func (c *Config) fillEntries() {
 	c.fillRegistration()
 	for name, p := range c.OAuth.Providers {
 		if p.Kind == "" {
-			p.Kind = authapi.KindOIDC
+			p.Kind = oauth.KindOIDC
 		}
 		if p.Scopes == nil {
 			p.Scopes = []string{}

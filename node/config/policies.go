@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi"
+	"sluice/authapi/policy"
 	"sluice/node/config/routes"
 	"sluice/node/logging"
 	"sluice/node/tomlfile"
@@ -157,9 +157,9 @@ func (v *validator) policies() {
 			v.fail(fmt.Sprintf("limits.policies[%d]", i), "%v", err)
 		}
 	}
-	var tooMany *authapi.TooManyPoliciesError
-	if errors.As(authapi.CheckPolicies(limits, list), &tooMany) {
-		last := tooMany.Policies[authapi.MaxCharges-1] // the first that is one too many
+	var tooMany *policy.TooManyPoliciesError
+	if errors.As(policy.CheckPolicies(limits, list), &tooMany) {
+		last := tooMany.Policies[policy.MaxCharges-1] // the first that is one too many
 		i := slices.IndexFunc(all, func(p PolicyConfig) bool { return p.Name == last })
 		v.fail(fmt.Sprintf("limits.policies[%d]", i), "%v", tooMany)
 	}
@@ -192,7 +192,7 @@ func (v *validator) policy(i int) {
 	}
 	v.dimensions(key+".by", &p)
 	v.words(key+".layers", p.Layers, policyLayers)
-	v.words(key+".plans", p.Plans, append(slices.Sorted(maps.Keys(v.c.Plans)), authapi.PlanNone))
+	v.words(key+".plans", p.Plans, append(slices.Sorted(maps.Keys(v.c.Plans)), policy.PlanNone))
 	v.words(key+".environments", p.Environments, []string{"live", "test"})
 	var routes []string
 	for _, r := range v.c.Routes {

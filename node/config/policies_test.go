@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi"
+	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/node/tomlfile"
 )
@@ -60,9 +60,9 @@ rules = [{ methods = ["*"] }]
 	if err != nil {
 		t.Fatal(err)
 	}
-	day := authapi.Policy{
-		Name: "pro-day", By: []authapi.Dimension{authapi.ByOrganization, authapi.ByRoute}, Layers: []string{"user"}, Routes: []string{"a"},
-		Plans: []string{"pro", authapi.PlanNone}, Rule: limiter.Rule{Limit: 5000, Window: 86_400, Algorithm: limiter.FixedWindow}, Shadow: true,
+	day := policy.Policy{
+		Name: "pro-day", By: []policy.Dimension{policy.ByOrganization, policy.ByRoute}, Layers: []string{"user"}, Routes: []string{"a"},
+		Plans: []string{"pro", policy.PlanNone}, Rule: limiter.Rule{Limit: 5000, Window: 86_400, Algorithm: limiter.FixedWindow}, Shadow: true,
 	}
 	if got := limits.Policies[7]; !reflect.DeepEqual(got, day) {
 		t.Errorf("got %+v, want %+v", got, day)

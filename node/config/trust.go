@@ -1,7 +1,7 @@
 package config
 
 import (
-	"sluice/authapi"
+	"sluice/authapi/account/oauth"
 	"sluice/node/trust"
 )
 
@@ -13,4 +13,4 @@ func (v *validator) trust() *trust.Checker {
 }
 
 // APIOAuth translates the enabled providers for package authapi. It reads their secret files.
-func (c *Config) APIOAuth() (authapi.OAuthConfig, error) { return c.OAuth.Load() }
+func (c *Config) APIOAuth() (oauth.Settings, error) { return c.OAuth.Load() }

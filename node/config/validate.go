@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"sluice/authapi"
+	"sluice/authapi/policy/route"
 	"sluice/node/config/netname"
 	"sluice/node/logging"
 	"sluice/node/secret"
@@ -61,7 +61,7 @@ func (v *validator) build() {
 	if len(v.problems) > 0 {
 		return
 	}
-	var route *authapi.RouteError
+	var route *route.RouteError
 	switch err := v.c.checkLive(); {
 	case errors.As(err, &route):
 		v.fail(fmt.Sprintf("routes[%d].path", route.Index), "%v", route.Err)

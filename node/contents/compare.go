@@ -34,8 +34,8 @@ type checkpoint interface {
 	Close()
 }
 
-// cluster is what a comparer needs of its node.
-type cluster interface {
+// members is what a comparer needs of its node.
+type members interface {
 	// alone reports whether this node is the only member.
 	alone() bool
 	// propose commits a checkpoint.
@@ -50,7 +50,7 @@ type cluster interface {
 
 // comparer decides when the contents are compared, and when a result counts.
 type comparer struct {
-	cluster cluster
+	cluster members
 	log     *slog.Logger
 	offered chan struct{} // buffered 1: next is set
 
@@ -66,7 +66,7 @@ type comparer struct {
 	mismatch bool      // the last result was not agreed
 }
 
-func newComparer(c cluster, log *slog.Logger) *comparer {
+func newComparer(c members, log *slog.Logger) *comparer {
 	return &comparer{cluster: c, log: log, offered: make(chan struct{}, 1), abandon: func() {}, pause: minPause}
 }
 

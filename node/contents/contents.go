@@ -28,7 +28,7 @@ import (
 	"sync"
 	"time"
 
-	"sluice/authapi"
+	"sluice/authapi/cluster"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/peer"
@@ -134,10 +134,10 @@ func (s *Service) avoidLeading(ctx context.Context, k *consensus.Raft) {
 }
 
 // Health fails if this node has diverged. It is degraded if the nodes differ, and no majority shows which is right.
-func (s *Service) Health() authapi.HealthCheck {
+func (s *Service) Health() cluster.HealthCheck {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c := authapi.HealthCheck{Name: Check}
+	c := cluster.HealthCheck{Name: Check}
 	switch {
 	case s.cfg.Replica.Diverged():
 		c.Err = errors.New("its data differs from that of a majority of the voters: it refuses requests and does not lead, but still votes")

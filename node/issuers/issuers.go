@@ -17,7 +17,7 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi"
+	"sluice/authapi/edge/identity"
 	"sluice/authapi/issuer"
 	"sluice/authapi/textfile"
 	"sluice/node/logging"
@@ -168,11 +168,11 @@ func (e *Entry) Values() map[string]string {
 }
 
 // CheckHeaders calls fail for each header that a claim cannot fill. key is the entry's place in the configuration.
-func (e *Entry) CheckHeaders(key string, h authapi.IdentityHeaders, fail func(key, format string, args ...any)) {
+func (e *Entry) CheckHeaders(key string, h identity.Headers, fail func(key, format string, args ...any)) {
 	taken := []string{h.Method, h.User, h.Organization, h.Key, h.Scopes, h.Issuer, h.Owner, h.Metadata}
 	check := func(key string, headers map[string]string) {
 		for _, name := range slices.Sorted(maps.Keys(headers)) {
-			switch problem := authapi.IdentityHeaderProblem(name); {
+			switch problem := identity.NameProblem(name); {
 			case problem != "":
 				fail(key, "%s, not %s", problem, logging.Quote(name))
 			case slices.ContainsFunc(taken, func(other string) bool { return strings.EqualFold(name, other) }):

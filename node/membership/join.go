@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"slices"
 
-	"sluice/authapi"
 	"sluice/node/config"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
@@ -262,7 +261,7 @@ func (ms *Membership) serveJoin(ctx context.Context, caller string, req joinRequ
 	fresh, all := ms.opens(append(req.Keys, req.Key))
 	switch {
 	case !fresh:
-		return joinReply{}, &peer.RefusedError{Reason: authapi.ErrSecretsKey.Error()}
+		return joinReply{}, &peer.RefusedError{Reason: state.ErrSecretsKey.Error()}
 	case !all: // during a rotation, and until a new leader has found it complete
 		return joinReply{}, errSealing
 	}

@@ -63,6 +63,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/operator"
 	"sluice/node/clustertime"
 	"sluice/node/config"
 	"sluice/node/consensus"
@@ -272,7 +273,7 @@ func (ms *Membership) NodeNames() map[string]string {
 }
 
 // AskedBy returns "operator@node", or only this node's id if the operator has no name. [OperatorEvent] parses the result.
-func (ms *Membership) AskedBy(by authapi.Operator) string {
+func (ms *Membership) AskedBy(by operator.Operator) string {
 	if by.Name != "" {
 		return by.Name + "@" + ms.self
 	}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"sluice/authapi"
+	"sluice/authapi/operator"
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
 	"sluice/node/consensus"
@@ -263,7 +263,7 @@ func (ms *Membership) DeadNonvoters(ctx context.Context) (ids []string) {
 }
 
 // TransferLeader moves the leadership and waits until this node sees the new leader.
-func (ms *Membership) TransferLeader(ctx context.Context, by authapi.Operator, in adminapi.TransferLeader) (adminapi.TransferredLeader, error) {
+func (ms *Membership) TransferLeader(ctx context.Context, by operator.Operator, in adminapi.TransferLeader) (adminapi.TransferredLeader, error) {
 	id := ""
 	if in.Node != "" {
 		target, err := ms.MemberNamed(in.Node)

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"sluice/authapi"
+	"sluice/authapi/operator"
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
 	"sluice/node/config"
@@ -178,7 +178,7 @@ func (ms *Membership) mayDemote(ctx context.Context, servers []datadir.Member, t
 }
 
 // ChangeVote asks the leader to give a member a vote, or to take it away.
-func (ms *Membership) ChangeVote(ctx context.Context, by authapi.Operator, in adminapi.ChangeVote, voter bool) (adminapi.ChangedVote, error) {
+func (ms *Membership) ChangeVote(ctx context.Context, by operator.Operator, in adminapi.ChangeVote, voter bool) (adminapi.ChangedVote, error) {
 	if in.Node == "" {
 		return adminapi.ChangedVote{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "node is missing")
 	}

@@ -15,7 +15,10 @@ import (
 
 	"sluice/limiter/longtest"
 	"sluice/node"
+	"sluice/node/config"
+	"sluice/node/config/routes"
 	"sluice/node/nodetest"
+	"sluice/node/tomlfile"
 	"sluice/node/webhook"
 	"sluice/raftfsm/state"
 )
@@ -92,16 +95,16 @@ func TestGauges_LeaveZero_Long(t *testing.T) {
 	defer end()
 	secretFile := filepath.Join(t.TempDir(), "secret")
 	nodetest.WriteFiles(t, map[string][]byte{secretFile: []byte("whsec_" + strings.Repeat("c2x1", 8))})
-	spaces, disks, long := nodetest.NewSpaces(3), make(nodetest.Disks, 3), node.Duration(time.Minute)
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	spaces, disks, long := nodetest.NewSpaces(3), make(nodetest.Disks, 3), tomlfile.Duration(time.Minute)
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		nodetest.FrequentSnapshots(i, cfg)
 		cfg.Backup.Dir = filepath.Join(t.TempDir(), "backups")
 		cfg.Webhooks = []webhook.Entry{{Name: "all", URL: hanging.URL, Events: []string{"*"}, Organizations: []string{"*"}, SecretFile: secretFile}}
-		cfg.Routes = []node.RouteConfig{{
+		cfg.Routes = []routes.Entry{{
 			Name: "app", Path: "/app", Upstream: hanging.URL, ConnectTimeout: long, Timeout: long, IdleTimeout: long, EjectTime: long,
 			WebSocketIdle: long, MaxBodyBytes: 1, MaxRequests: 10, MaxFails: 1, MaxWebSockets: 1,
-			Rules: []node.RouteRuleConfig{{Methods: []string{"*"}, Anonymous: true, Cost: 1}},
+			Rules: []routes.Rule{{Methods: []string{"*"}, Anonymous: true, Cost: 1}},
 		}}
 	}), nodetest.WithOptions(func(i int) []node.Option { return append(spaces.Options(i), disks.Options(i)...) }))
 	g := gauges{t, c, map[string]bool{}}

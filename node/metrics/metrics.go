@@ -21,6 +21,9 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/account/password"
+	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
 	"sluice/authapi/grpcapi"
 	"sluice/authapi/usage/meter"
 	"sluice/limiter"
@@ -74,7 +77,7 @@ type Sources struct {
 	Webhooks          *webhook.Service
 	API               *authapi.Server
 	Meter             *meter.Meter
-	Health            func() []authapi.HealthCheck
+	Health            func() []cluster.HealthCheck
 	AccessLog         *accesslog.Writer
 	Doubt             func() limiter.Doubt
 	Outages           func() problem.List
@@ -97,7 +100,7 @@ type Sources struct {
 type scrape struct {
 	*Sources
 	now    time.Time
-	checks []authapi.HealthCheck
+	checks []cluster.HealthCheck
 	raft   *consensus.Raft // nil before the cluster is formed
 	shares state.LimiterState
 	limit  *limiter.Limiter // nil before it is open; then stats and peers are zero
@@ -107,8 +110,8 @@ type scrape struct {
 	book   quota.Book      // likewise
 
 	account   *rates.Account
-	cache     authapi.CacheCount
-	passwords authapi.PasswordCount
+	cache     edge.CacheCount
+	passwords password.Count
 	storage   raftfsm.Storage
 	network   peer.Stats
 	gossip    gossip.Stats

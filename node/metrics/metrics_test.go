@@ -15,7 +15,11 @@ import (
 	"sluice/docs/docstest"
 	"sluice/limiter/longtest"
 	"sluice/node"
+	"sluice/node/config"
+	"sluice/node/config/routes"
+	"sluice/node/issuers"
 	"sluice/node/nodetest"
+	"sluice/node/tomlfile"
 )
 
 func get(t *testing.T, n *node.Node, path string) string {
@@ -64,18 +68,18 @@ func metricsList(t *testing.T, e nodetest.Metrics) string {
 func TestMetrics_AsDocumented(t *testing.T) {
 	t.Parallel()
 	issuer := issuertest.Start(t, issuertest.Okta)
-	c := nodetest.Start(t, 2, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 2, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Admin(i, cfg)
-		cfg.Routes = []node.RouteConfig{{
-			Name: "orders", Path: "/orders", Upstream: "http://127.0.0.1:9", ConnectTimeout: node.Duration(time.Second),
-			Timeout: node.Duration(time.Second), IdleTimeout: node.Duration(time.Second), EjectTime: node.Duration(time.Second),
-			WebSocketIdle: node.Duration(time.Second), MaxBodyBytes: 1, MaxRequests: 1, MaxFails: 1, MaxWebSockets: 1, Rules: []node.RouteRuleConfig{{Methods: []string{"*"}, Anonymous: true, Cost: 1}},
+		cfg.Routes = []routes.Entry{{
+			Name: "orders", Path: "/orders", Upstream: "http://127.0.0.1:9", ConnectTimeout: tomlfile.Duration(time.Second),
+			Timeout: tomlfile.Duration(time.Second), IdleTimeout: tomlfile.Duration(time.Second), EjectTime: tomlfile.Duration(time.Second),
+			WebSocketIdle: tomlfile.Duration(time.Second), MaxBodyBytes: 1, MaxRequests: 1, MaxFails: 1, MaxWebSockets: 1, Rules: []routes.Rule{{Methods: []string{"*"}, Anonymous: true, Cost: 1}},
 		}}
-		cfg.Auth.Issuers = []node.IssuerConfig{{Issuer: issuer.Name, Audience: []string{issuertest.Audience}}}
+		cfg.Auth.Issuers = []issuers.Entry{{Issuer: issuer.Name, Audience: []string{issuertest.Audience}}}
 		cfg.GRPC.Listen = "127.0.0.1:0"
-		cfg.Limits.Policies = []node.PolicyConfig{
-			{Name: "second", By: []string{"address"}, RuleConfig: node.RuleConfig{Limit: 100, Window: node.Duration(time.Second), Algorithm: "fixed_window"}},
-			{Name: "trial", By: []string{"address"}, RuleConfig: node.RuleConfig{Limit: 2, Window: node.Duration(time.Hour), Algorithm: "fixed_window"}, Shadow: true},
+		cfg.Limits.Policies = []config.PolicyConfig{
+			{Name: "second", By: []string{"address"}, RuleConfig: config.RuleConfig{Limit: 100, Window: tomlfile.Duration(time.Second), Algorithm: "fixed_window"}},
+			{Name: "trial", By: []string{"address"}, RuleConfig: config.RuleConfig{Limit: 2, Window: tomlfile.Duration(time.Hour), Algorithm: "fixed_window"}, Shadow: true},
 		}
 	}))
 	n := c.Members[c.Leader()].Node // which tells of its followers
@@ -146,10 +150,10 @@ func TestMetrics_AsDocumented(t *testing.T) {
 func TestDegraded_Shows_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Admin(i, cfg)
 		cfg.Limits.OnIsolation, cfg.Auth.OnStale = "available", "serve"
-		cfg.Auth.MaxStaleness = node.DefaultConfig().Auth.MaxStaleness
+		cfg.Auth.MaxStaleness = config.Default().Auth.MaxStaleness
 	}))
 	n := c.Members[0].Node
 	if text := nodetest.AdminText(t, n, "/readyz"); strings.Contains(text, "[!]") || !strings.Contains(text, "[+] gossip: ok") {
@@ -180,7 +184,7 @@ func TestDegraded_Shows_Long(t *testing.T) {
 
 func TestAdmin_Metrics(t *testing.T) {
 	t.Parallel()
-	c := nodetest.Start(t, 1, nodetest.WithConfig(func(_ int, cfg *node.Config) { cfg.Admin.Listen = "127.0.0.1:0" }))
+	c := nodetest.Start(t, 1, nodetest.WithConfig(func(_ int, cfg *config.Config) { cfg.Admin.Listen = "127.0.0.1:0" }))
 	client := &http.Client{Transport: &http.Transport{}}
 	defer client.CloseIdleConnections()
 	for path, want := range map[string]string{

@@ -3,7 +3,7 @@ package metrics
 import (
 	"fmt"
 
-	"sluice/authapi"
+	"sluice/authapi/account/password"
 	"sluice/authapi/histogram"
 )
 
@@ -55,11 +55,11 @@ var requestMetrics = []metric{
 	{"sluice_credential_cache_entries_max", kindGauge, "Estimated capacity of the credential cache.", one(func(s *scrape) float64 { return float64(s.cache.Room) })},
 	{"sluice_credential_cache_bytes", kindGauge, "Memory of the credentials in the cache. auth.credential_cache_bytes is the maximum.", one(func(s *scrape) float64 { return float64(s.cache.Bytes) })},
 
-	{"sluice_password_workers", kindGauge, "Maximum number of passwords hashed at the same time (auth.argon2.workers).", ofPasswords(func(p *authapi.PasswordCount) float64 { return float64(p.Workers) })},
-	{"sluice_password_hashes_running", kindGauge, "Passwords being hashed now.", ofPasswords(func(p *authapi.PasswordCount) float64 { return float64(p.Running) })},
-	{"sluice_password_queue_length", kindGauge, "Requests that wait for their password to be hashed.", ofPasswords(func(p *authapi.PasswordCount) float64 { return float64(p.Waiting) })},
-	{"sluice_password_queue_max", kindGauge, "Maximum number of requests that may wait for a password hash (auth.argon2.queue).", ofPasswords(func(p *authapi.PasswordCount) float64 { return float64(p.Room) })},
-	{"sluice_password_rejections_total", kindCounter, "Requests refused because the password queue was full, or because their wait timed out.", ofPasswords(func(p *authapi.PasswordCount) float64 { return float64(p.Rejected) })},
+	{"sluice_password_workers", kindGauge, "Maximum number of passwords hashed at the same time (auth.argon2.workers).", ofPasswords(func(p *password.Count) float64 { return float64(p.Workers) })},
+	{"sluice_password_hashes_running", kindGauge, "Passwords being hashed now.", ofPasswords(func(p *password.Count) float64 { return float64(p.Running) })},
+	{"sluice_password_queue_length", kindGauge, "Requests that wait for their password to be hashed.", ofPasswords(func(p *password.Count) float64 { return float64(p.Waiting) })},
+	{"sluice_password_queue_max", kindGauge, "Maximum number of requests that may wait for a password hash (auth.argon2.queue).", ofPasswords(func(p *password.Count) float64 { return float64(p.Room) })},
+	{"sluice_password_rejections_total", kindCounter, "Requests refused because the password queue was full, or because their wait timed out.", ofPasswords(func(p *password.Count) float64 { return float64(p.Rejected) })},
 	{"sluice_password_wait_seconds", kindHistogram, "How long requests waited in the password queue before their turn came.", func(s *scrape, out *samples) {
 		out.histogram("", s.passwords.Waits)
 	}},
@@ -68,6 +68,6 @@ var requestMetrics = []metric{
 	}},
 }
 
-func ofPasswords(read func(*authapi.PasswordCount) float64) func(*scrape, *samples) {
+func ofPasswords(read func(*password.Count) float64) func(*scrape, *samples) {
 	return one(func(s *scrape) float64 { return read(&s.passwords) })
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"sluice/authapi"
+	"sluice/authapi/gateway"
 	"sluice/authapi/warning"
 	"sluice/limiter"
 	"sluice/node/adminapi"
@@ -157,22 +157,22 @@ var metrics = []metric{
 		}
 	}},
 
-	{"sluice_gateway_attempts_total", kindCounter, "Attempts to call a route's upstream, by outcome; a retried request has several.", ofUpstreams(func(u *authapi.UpstreamCount, add func(labels string, value float64)) {
+	{"sluice_gateway_attempts_total", kindCounter, "Attempts to call a route's upstream, by outcome; a retried request has several.", ofUpstreams(func(u *gateway.UpstreamCount, add func(labels string, value float64)) {
 		add(`,outcome="answered"`, float64(u.Answered))
 		add(`,outcome="failed"`, float64(u.Failed))
 		add(`,outcome="timeout"`, float64(u.TimedOut))
 		add(`,outcome="abandoned"`, float64(u.Abandoned))
 	})},
-	{"sluice_gateway_answers_broken_total", kindCounter, "Responses from an upstream that were cut off, stalled or were too long.", ofUpstreams(func(u *authapi.UpstreamCount, add func(labels string, value float64)) {
+	{"sluice_gateway_answers_broken_total", kindCounter, "Responses from an upstream that were cut off, stalled or were too long.", ofUpstreams(func(u *gateway.UpstreamCount, add func(labels string, value float64)) {
 		add("", float64(u.Broken))
 	})},
-	{"sluice_gateway_upstream_up", kindGauge, "Whether an upstream is in use; 0 while it is ejected after failures.", ofUpstreams(func(u *authapi.UpstreamCount, add func(labels string, value float64)) {
+	{"sluice_gateway_upstream_up", kindGauge, "Whether an upstream is in use; 0 while it is ejected after failures.", ofUpstreams(func(u *gateway.UpstreamCount, add func(labels string, value float64)) {
 		add("", flag(u.Up))
 	})},
-	{"sluice_gateway_ejections_total", kindCounter, "Times that an upstream was ejected.", ofUpstreams(func(u *authapi.UpstreamCount, add func(labels string, value float64)) {
+	{"sluice_gateway_ejections_total", kindCounter, "Times that an upstream was ejected.", ofUpstreams(func(u *gateway.UpstreamCount, add func(labels string, value float64)) {
 		add("", float64(u.Ejections))
 	})},
-	{"sluice_gateway_requests", kindGauge, "Requests in flight to an upstream, including WebSockets.", ofUpstreams(func(u *authapi.UpstreamCount, add func(labels string, value float64)) {
+	{"sluice_gateway_requests", kindGauge, "Requests in flight to an upstream, including WebSockets.", ofUpstreams(func(u *gateway.UpstreamCount, add func(labels string, value float64)) {
 		add("", float64(u.InFlight))
 	})},
 	{"sluice_gateway_retries_total", kindCounter, "Retries: attempts after a request's first one.", func(s *scrape, out *samples) {
@@ -303,7 +303,7 @@ var metrics = []metric{
 }
 
 // ofUpstreams reads what is counted by upstream.
-func ofUpstreams(read func(u *authapi.UpstreamCount, add func(labels string, value float64))) func(*scrape, *samples) {
+func ofUpstreams(read func(u *gateway.UpstreamCount, add func(labels string, value float64))) func(*scrape, *samples) {
 	return func(s *scrape, out *samples) {
 		upstreams := s.API.Upstreams()
 		for i := range upstreams {

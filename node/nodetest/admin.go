@@ -11,7 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/node"
+	"sluice/authapi/web"
+	"sluice/node/adminapi"
 	"sluice/node/backupfile"
 )
 
@@ -26,7 +27,7 @@ func TakeBackup(t *testing.T, m *Member, query string) []byte {
 }
 
 // ClusterStatus returns a member's answer to GET /v1/cluster.
-func ClusterStatus(m *Member) (status node.ClusterStatus, err error) {
+func ClusterStatus(m *Member) (status adminapi.ClusterStatus, err error) {
 	resp, err := Operator.Get("http://" + m.Node.AdminAddr().String() + "/v1/cluster")
 	if err != nil {
 		return status, err
@@ -40,7 +41,7 @@ func ClusterStatus(m *Member) (status node.ClusterStatus, err error) {
 
 // AdminCall calls a member's admin API: a GET if body is nil, otherwise a POST. It decodes the answer into out, or returns
 // the problem.
-func AdminCall(t *testing.T, m *Member, path string, body, out any) (problem node.AdminProblem) {
+func AdminCall(t *testing.T, m *Member, path string, body, out any) (problem web.AdminProblem) {
 	t.Helper()
 	address := "http://" + m.Node.AdminAddr().String() + path
 	method, data := http.MethodGet, []byte(nil)
@@ -71,7 +72,7 @@ func AdminCall(t *testing.T, m *Member, path string, body, out any) (problem nod
 }
 
 // Keyring returns a member's answer to GET /v1/cluster/keyring.
-func Keyring(m *Member) (s node.KeyringStatus, err error) {
+func Keyring(m *Member) (s adminapi.KeyringStatus, err error) {
 	resp, err := Operator.Get("http://" + m.Node.AdminAddr().String() + "/v1/cluster/keyring")
 	if err != nil {
 		return s, err
@@ -84,7 +85,7 @@ func Keyring(m *Member) (s node.KeyringStatus, err error) {
 }
 
 // Rekey does one step of a rotation of the gossip keys at a member.
-func Rekey(t *testing.T, m *Member, step string, in any) (out node.KeyringChanged) {
+func Rekey(t *testing.T, m *Member, step string, in any) (out adminapi.KeyringChanged) {
 	t.Helper()
 	if err := AdminPost(m, "/v1/cluster/keyring/"+step, in, &out); err != nil {
 		t.Fatalf("%s: %v", step, err)
@@ -93,7 +94,7 @@ func Rekey(t *testing.T, m *Member, step string, in any) (out node.KeyringChange
 }
 
 // CheckKeyring returns an error unless each of n nodes has exactly these keys, and encrypts with the first.
-func CheckKeyring(s node.KeyringStatus, n int, keys ...string) error {
+func CheckKeyring(s adminapi.KeyringStatus, n int, keys ...string) error {
 	if len(s.Nodes) != n || len(s.Keys) != len(keys) || len(s.Notes) > 0 || s.Primary != keys[0] {
 		return fmt.Errorf("%+v", s)
 	}
@@ -123,7 +124,7 @@ func AdminPost(m *Member, path string, in, out any) error {
 	if resp.StatusCode == http.StatusOK {
 		return json.NewDecoder(resp.Body).Decode(out)
 	}
-	p := new(node.AdminProblem)
+	p := new(web.AdminProblem)
 	if err := json.NewDecoder(resp.Body).Decode(p); err != nil {
 		return err
 	}
@@ -132,7 +133,7 @@ func AdminPost(m *Member, path string, in, out any) error {
 
 // Refused reports whether err is a refusal by the admin API with this code, and with text in its detail.
 func Refused(err error, code, text string) bool {
-	var p *node.AdminProblem
+	var p *web.AdminProblem
 	return errors.As(err, &p) && p.Code == code && strings.Contains(p.Detail, text)
 }
 
@@ -144,13 +145,13 @@ type operatorTransport struct{}
 func (operatorTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
 	if r.Header.Get("Authorization") == "" {
-		r.Header.Set(node.OperatorHeader, "1")
+		r.Header.Set(adminapi.OperatorHeader, "1")
 	}
 	return http.DefaultTransport.RoundTrip(r)
 }
 
 // SendBackup asks a member to restore a backup, and ends the test unless the status is want.
-func SendBackup(t *testing.T, m *Member, query string, data []byte, want int) (restored node.Restored, problem node.AdminProblem) {
+func SendBackup(t *testing.T, m *Member, query string, data []byte, want int) (restored adminapi.Restored, problem web.AdminProblem) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(Context(t), "POST", AdminURL(m)+"/restore"+query, bytes.NewReader(data))
 	if err != nil {
@@ -196,7 +197,7 @@ func ContentHash(t *testing.T, m *Member) string {
 }
 
 // WaitRoles waits until a member sees a leader, and so many voters and other members.
-func WaitRoles(t *testing.T, asked *Member, voters, others int) (status node.ClusterStatus) {
+func WaitRoles(t *testing.T, asked *Member, voters, others int) (status adminapi.ClusterStatus) {
 	t.Helper()
 	WaitFor(t, fmt.Sprintf("%d voters and %d others", voters, others), func() (err error) {
 		if status, err = ClusterStatus(asked); err != nil {

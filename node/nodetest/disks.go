@@ -7,8 +7,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"sluice/authapi"
+	"sluice/authapi/cluster"
 	"sluice/node"
+	"sluice/node/consensus"
 )
 
 // GiB is a gibibyte in bytes.
@@ -19,8 +20,8 @@ type Spaces []atomic.Int64
 
 // Options is the argument for [WithOptions].
 func (s Spaces) Options(i int) []node.Option {
-	return []node.Option{node.WithDiskSpace(func(string) (node.DiskSpace, error) {
-		return node.DiskSpace{Free: s[i].Load(), Size: 100 * GiB, Inodes: -1}, nil
+	return []node.Option{node.WithDiskSpace(func(string) (consensus.DiskSpace, error) {
+		return consensus.DiskSpace{Free: s[i].Load(), Size: 100 * GiB, Inodes: -1}, nil
 	})}
 }
 
@@ -34,9 +35,9 @@ func NewSpaces(n int) Spaces {
 }
 
 // StorageCheck returns a node's health check of its disks.
-func StorageCheck(n *node.Node) authapi.HealthCheck {
+func StorageCheck(n *node.Node) cluster.HealthCheck {
 	checks := n.Health()
-	return checks[slices.IndexFunc(checks, func(c authapi.HealthCheck) bool { return c.Name == "storage" })]
+	return checks[slices.IndexFunc(checks, func(c cluster.HealthCheck) bool { return c.Name == "storage" })]
 }
 
 // Disks blocks or breaks the members' log stores. Make it with one element for each member.
@@ -49,7 +50,7 @@ type Disks []struct {
 
 // Options is the argument for [WithOptions].
 func (d Disks) Options(i int) []node.Option {
-	return []node.Option{node.WithLogStore(func(inner node.LogStore) node.LogStore { return faultyLog{inner, d, i} })}
+	return []node.Option{node.WithLogStore(func(inner consensus.LogStore) consensus.LogStore { return faultyLog{inner, d, i} })}
 }
 
 // Block makes a member's appends wait until unblock is called.
@@ -79,7 +80,7 @@ func (d Disks) Fail(i int, err error) {
 }
 
 type faultyLog struct {
-	node.LogStore
+	consensus.LogStore
 	disks Disks
 	i     int
 }

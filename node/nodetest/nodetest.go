@@ -29,6 +29,10 @@ import (
 
 	"sluice/limiter/longtest"
 	"sluice/node"
+	"sluice/node/config"
+	"sluice/node/secret"
+	"sluice/node/tomlfile"
+	"sluice/node/trust"
 	"sluice/raftfsm/state"
 )
 
@@ -53,7 +57,7 @@ type Cluster struct {
 	host    string
 	secret  string
 	key     string
-	change  func(i int, cfg *node.Config)
+	change  func(i int, cfg *config.Config)
 	clock   func(i int) func() time.Time
 	options func(i int) []node.Option
 	names   *net.Resolver
@@ -66,7 +70,7 @@ type Cluster struct {
 // Member is one node's place in a cluster: its directory and addresses, which outlive the node.
 type Member struct {
 	Dir    string
-	Config node.Config
+	Config config.Config
 	Node   *node.Node // nil while stopped
 	peer   net.Listener
 	http   net.Listener
@@ -95,7 +99,7 @@ func (l *logBuffer) String() string {
 type Option func(*Cluster)
 
 // WithConfig changes each member's configuration, i counted from 0.
-func WithConfig(change func(i int, cfg *node.Config)) Option {
+func WithConfig(change func(i int, cfg *config.Config)) Option {
 	return func(c *Cluster) { c.change = change }
 }
 
@@ -115,7 +119,7 @@ func WithResolver(r *net.Resolver) Option { return func(c *Cluster) { c.names = 
 // New prepares n members whose initial_members are all of them, without starting any.
 func New(t testing.TB, n int, opts ...Option) *Cluster {
 	t.Helper()
-	c := &Cluster{t: t, host: loopback(t), secret: node.NewSecret(), key: node.NewSecret(), logs: new(logBuffer)}
+	c := &Cluster{t: t, host: loopback(t), secret: secret.New(), key: secret.New(), logs: new(logBuffer)}
 	for _, opt := range opts {
 		opt(c)
 	}
@@ -183,23 +187,23 @@ func (c *Cluster) add() *Member {
 	c.t.Helper()
 	i := len(c.Members)
 	m := &Member{Dir: filepath.Join(c.t.TempDir(), "data")}
-	cfg := node.DefaultConfig()
+	cfg := config.Default()
 	cfg.Name = fmt.Sprintf("node%d", i+1)
 	cfg.Cluster = "test"
 	cfg.DataDir = m.Dir
-	cfg.Secrets = node.SecretsConfig{Cluster: node.Secret(c.secret), Key: node.Secret(c.key)}
+	cfg.Secrets = trust.SecretsConfig{Cluster: secret.Secret(c.secret), Key: secret.Secret(c.key)}
 	cfg.HTTP.DrainDelay = 0
-	cfg.HTTP.DrainTimeout = node.Duration(Stall)
+	cfg.HTTP.DrainTimeout = tomlfile.Duration(Stall)
 	cfg.Admin.Listen = ""
 	cfg.Auth.Registration, cfg.Scopes.SelfService = "open", []string{"*"} // tests get their accounts and keys by registering
 	cfg.Gossip.Listen = net.JoinHostPort(c.host, "0")
-	cfg.Raft.HeartbeatTimeout, cfg.Raft.ElectionTimeout = node.Duration(RaftTimeout), node.Duration(RaftTimeout)
+	cfg.Raft.HeartbeatTimeout, cfg.Raft.ElectionTimeout = tomlfile.Duration(RaftTimeout), tomlfile.Duration(RaftTimeout)
 	// A stall must not reach these bounds. A test of one of them sets it itself.
-	cfg.HTTP.ReadTimeout, cfg.HTTP.WriteTimeout = node.Duration(Timeout), node.Duration(Timeout)
-	cfg.Storage.AppendTimeout = node.Duration(time.Minute)
-	cfg.Auth.MaxStaleness = node.Duration(time.Minute)
+	cfg.HTTP.ReadTimeout, cfg.HTTP.WriteTimeout = tomlfile.Duration(Timeout), tomlfile.Duration(Timeout)
+	cfg.Storage.AppendTimeout = tomlfile.Duration(time.Minute)
+	cfg.Auth.MaxStaleness = tomlfile.Duration(time.Minute)
 	cfg.Limits.MaxBuckets = 4096
-	cfg.Membership.StabilizationTime = node.Duration(100 * time.Millisecond)
+	cfg.Membership.StabilizationTime = tomlfile.Duration(100 * time.Millisecond)
 	m.peer = c.listen()
 	m.http = c.listen()
 	cfg.Peer.Listen = m.peer.Addr().String()

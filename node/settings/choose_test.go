@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/authapi"
+	"sluice/authapi/policy"
 	"sluice/node/adminapi"
 	"sluice/node/config"
 	"sluice/raftfsm/state"
@@ -58,7 +58,7 @@ func TestSettings_KeptTemplatesStayInForce(t *testing.T) {
 			t.Fatalf("version %d is in force: %v", next.version, next.problem)
 		}
 		live, err := next.live.Config.APILive()
-		if err != nil || authapi.CheckPolicies(live.Limit, live.Routes) != nil {
+		if err != nil || policy.CheckPolicies(live.Limit, live.Routes) != nil {
 			t.Fatalf("the API does not take them: %v", err)
 		}
 		changes := next.live.Config.LiveChanges(&applied.Config)

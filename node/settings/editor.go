@@ -11,6 +11,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/effects"
+	"sluice/authapi/operator"
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
 	"sluice/node/consensus"
@@ -62,12 +63,12 @@ func (e *Editor) CatchUp(ctx context.Context) {
 }
 
 // Propose makes a document the cluster's settings, if expected is still the newest version. It returns once they are in force on this node.
-func (e *Editor) Propose(ctx context.Context, by authapi.Operator, c Change, expected uint64) (adminapi.SettingsApplied, error) {
+func (e *Editor) Propose(ctx context.Context, by operator.Operator, c Change, expected uint64) (adminapi.SettingsApplied, error) {
 	return e.propose(ctx, by, c, expected, "")
 }
 
 // propose checks and stores a version. Without a fileDigest, the version keeps that of the one before it.
-func (e *Editor) propose(ctx context.Context, by authapi.Operator, c Change, expected uint64, fileDigest string) (adminapi.SettingsApplied, error) {
+func (e *Editor) propose(ctx context.Context, by operator.Operator, c Change, expected uint64, fileDigest string) (adminapi.SettingsApplied, error) {
 	source, text := c.Source, c.Text
 	s := state.Settings{Version: expected + 1, Text: text, FileDigest: fileDigest}
 	if c.Restores != nil {

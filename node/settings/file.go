@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"time"
 
-	"sluice/authapi"
+	"sluice/authapi/operator"
 	"sluice/authapi/textfile"
 	"sluice/raftfsm/state"
 )
@@ -111,7 +111,7 @@ func (f *fileFollower) apply(ctx context.Context, text string, expected uint64, 
 		return err
 	}
 	// The file is the whole truth, and cannot be asked.
-	applied, err := f.propose(ctx, authapi.Operator{Name: source}, Change{Source: source, Text: text, Prune: true}, expected, digest)
+	applied, err := f.propose(ctx, operator.Operator{Name: source}, Change{Source: source, Text: text, Prune: true}, expected, digest)
 	if err != nil {
 		return err
 	}

@@ -42,6 +42,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/cluster"
 	"sluice/authapi/issuer"
 	"sluice/node/config"
 	"sluice/node/config/routes"
@@ -221,8 +222,8 @@ func (lv *Live) Retry(ctx context.Context) {
 func (lv *Live) Refuses() bool { return lv.now.Load().problem != nil }
 
 // Health returns a check that fails unless the newest settings are in force on this node.
-func (lv *Live) Health() authapi.HealthCheck {
-	c := authapi.HealthCheck{Name: "settings"}
+func (lv *Live) Health() cluster.HealthCheck {
+	c := cluster.HealthCheck{Name: "settings"}
 	lv.Adopt() // or a probe in between would find the node unready
 	switch s := lv.now.Load(); {
 	case s.problem != nil:

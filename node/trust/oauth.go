@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi"
+	"sluice/authapi/account/oauth"
 	"sluice/authapi/textfile"
 	"sluice/node/config/netname"
 	"sluice/node/internal/finding"
@@ -72,8 +72,8 @@ type Provider struct {
 // All lists all that the configuration has a table for, the built-in ones first.
 func (c *OAuthConfig) All() []Provider {
 	list := []Provider{
-		{&c.Google, "oauth.google", authapi.ProviderGoogle, authapi.KindOIDC, false, func() {}},
-		{&c.GitHub, "oauth.github", authapi.ProviderGitHub, authapi.KindGitHub, false, func() {}},
+		{&c.Google, "oauth.google", oauth.ProviderGoogle, oauth.KindOIDC, false, func() {}},
+		{&c.GitHub, "oauth.github", oauth.ProviderGitHub, oauth.KindGitHub, false, func() {}},
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Providers)) {
 		p := c.Providers[name]
@@ -120,8 +120,8 @@ func (p *Provider) authorities() (*x509.CertPool, error) {
 }
 
 // Load translates the enabled providers for package authapi. It reads their secret files.
-func (c *OAuthConfig) Load() (authapi.OAuthConfig, error) {
-	out := authapi.OAuthConfig{RedirectURIs: slices.Clone(c.RedirectURIs)}
+func (c *OAuthConfig) Load() (oauth.Settings, error) {
+	out := oauth.Settings{RedirectURIs: slices.Clone(c.RedirectURIs)}
 	for _, p := range c.Enabled() {
 		secret, err := p.clientSecret()
 		if err != nil {
@@ -131,7 +131,7 @@ func (c *OAuthConfig) Load() (authapi.OAuthConfig, error) {
 		if err != nil {
 			return out, fmt.Errorf("read %s.ca_file: %w", p.Key, err)
 		}
-		out.Providers = append(out.Providers, authapi.OAuthProvider{
+		out.Providers = append(out.Providers, oauth.Provider{
 			Name: p.name, Kind: p.kind, ClientID: p.ClientID, ClientSecret: secret, Issuer: p.Issuer, PreviousIssuers: append([]string(nil), p.PreviousIssuers...), AuthURL: p.AuthURL,
 			TokenURL: p.TokenURL, UserInfoURL: p.UserInfoURL, JWKSURL: p.JWKSURL, Scopes: slices.Clone(p.Scopes),
 			TrustEmail: p.trustEmail, CA: ca,
@@ -176,7 +176,7 @@ func (v *Checker) Redirects() {
 	secure := strings.HasPrefix(strings.ToLower(v.PublicURL), "https://")
 	for i, uri := range v.OAuth.RedirectURIs {
 		key := fmt.Sprintf("oauth.redirect_uris[%d]", i)
-		if err := authapi.CheckRedirectURI(uri, secure); err != nil {
+		if err := oauth.CheckRedirectURI(uri, secure); err != nil {
 			v.Fail(key, "%v, not %s", err, logging.Quote(uri))
 		} else if problem := tomlfile.WordProblem(uri); problem != "" && !v.Kept {
 			v.Fail(key, "%s (it is %s)", problem, logging.Quote(uri))
@@ -187,13 +187,13 @@ func (v *Checker) Redirects() {
 func (v *Checker) provider(p Provider) {
 	named := strings.HasPrefix(p.Key, "oauth.providers.")
 	if named {
-		switch err := authapi.CheckProviderName(p.name); {
-		case p.name == authapi.ProviderGoogle || p.name == authapi.ProviderGitHub:
+		switch err := oauth.CheckProviderName(p.name); {
+		case p.name == oauth.ProviderGoogle || p.name == oauth.ProviderGitHub:
 			v.Fail(p.Key, "is built in: its settings are in oauth.%s", p.name)
 		case err != nil:
 			v.Fail(p.Key, "%v", err)
 		}
-		v.OneOf(p.Key+".kind", p.kind, authapi.KindOIDC, authapi.KindGitHub)
+		v.OneOf(p.Key+".kind", p.kind, oauth.KindOIDC, oauth.KindGitHub)
 		if p.ClientID == "" {
 			v.Fail(p.Key+".client_id", "is missing")
 		}
@@ -235,14 +235,14 @@ func (v *Checker) provider(p Provider) {
 		}
 	}
 	for _, u := range urls {
-		needed := named && (p.kind == authapi.KindOIDC && u.name == "issuer" ||
-			p.kind == authapi.KindGitHub && (u.name == "auth_url" || u.name == "token_url" || u.name == "userinfo_url"))
+		needed := named && (p.kind == oauth.KindOIDC && u.name == "issuer" ||
+			p.kind == oauth.KindGitHub && (u.name == "auth_url" || u.name == "token_url" || u.name == "userinfo_url"))
 		if needed && u.value == "" {
 			v.Fail(p.Key+"."+u.name, "is missing: nothing about a provider of this name is built in")
 		}
 	}
-	if p.trustEmail && (p.kind == authapi.KindGitHub || strings.TrimRight(p.Issuer, "/") == "https://accounts.google.com") {
-		v.Fail(p.Key+".trust_email", "%v", authapi.ErrTrustEmail)
+	if p.trustEmail && (p.kind == oauth.KindGitHub || strings.TrimRight(p.Issuer, "/") == "https://accounts.google.com") {
+		v.Fail(p.Key+".trust_email", "%v", oauth.ErrTrustEmail)
 	}
 	for i, issuer := range p.PreviousIssuers {
 		if problem := cmp.Or(netname.URLProblem(issuer, true), tomlfile.WordProblem(issuer)); problem != "" && issuer != state.IssuerUnknown {

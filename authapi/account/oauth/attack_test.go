@@ -479,7 +479,7 @@ func TestOAuth_ClusterUnavailable(t *testing.T) {
 	x := apitest.StartOAuth(t, nil).Ready("google")
 	b := x.Browser()
 	callback := callbackFor(x, b, "")
-	x.Cluster.SetUnavailable(authapi.ErrUnavailable)
+	x.Cluster.SetUnavailable(state.ErrUnavailable)
 	x.Want(b.Get(callback), 503, "cluster_unavailable")
 	x.Cluster.SetUnavailable(nil)
 	x.Want(b.Get(callback), 200, "")
@@ -487,7 +487,7 @@ func TestOAuth_ClusterUnavailable(t *testing.T) {
 	callback = callbackFor(x, b, apitest.SignInQuery(apitest.ReturnTo, ""))
 	x.Cluster.SetOnPropose(func(cmd state.Command) (bool, error) {
 		if _, ok := cmd.(state.StartSession); ok {
-			return false, authapi.ErrUnavailable
+			return false, state.ErrUnavailable
 		}
 		return true, nil
 	})

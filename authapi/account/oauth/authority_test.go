@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"sluice/authapi"
+	"sluice/authapi/account/oauth"
 	"sluice/authapi/apitest"
 )
 
@@ -23,7 +24,7 @@ func TestProvider_TrustsItsOwnAuthority(t *testing.T) {
 		t.Cleanup(secure.Close)
 		google.TokenURL = secure.URL + "/token"
 		*other = *google
-		other.Name, other.Kind = "other", authapi.KindOIDC
+		other.Name, other.Kind = "other", oauth.KindOIDC
 		google.CA = x509.NewCertPool()
 		google.CA.AddCert(secure.Certificate())
 	}).Ready("google").Ready("other")

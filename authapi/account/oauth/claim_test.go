@@ -13,8 +13,11 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"sluice/authapi"
+	"sluice/authapi/account"
+	"sluice/authapi/account/oauth"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/idp"
+	"sluice/authapi/operator"
 	"sluice/raftfsm/state"
 )
 
@@ -31,7 +34,7 @@ func startCompany(t *testing.T, passwords bool) *apitest.OAuth {
 func startCompanyWithLog(t *testing.T, passwords bool, log io.Writer) *apitest.OAuth {
 	x := apitest.StartOAuth(t, func(c *authapi.Config) {
 		trusted := c.OAuth.Providers[0]
-		trusted.Name, trusted.Kind, trusted.TrustEmail = "trusted", authapi.KindOIDC, true
+		trusted.Name, trusted.Kind, trusted.TrustEmail = "trusted", oauth.KindOIDC, true
 		company := trusted
 		company.Name, company.TrustEmail = "company", false
 		c.OAuth.Providers = append(c.OAuth.Providers, trusted, company)
@@ -46,16 +49,16 @@ func startCompanyWithLog(t *testing.T, passwords bool, log io.Writer) *apitest.O
 // createCyra returns the new account's one-time password.
 func createCyra(x *apitest.OAuth) string {
 	x.T.Helper()
-	made, err := x.Server.CreateUser(x.T.Context(), authapi.Operator{}, "cyra", cyrasAddress)
+	made, err := x.Server.CreateUser(x.T.Context(), operator.Operator{}, "cyra", cyrasAddress)
 	if err != nil {
 		x.T.Fatal(err)
 	}
 	return made.Password
 }
 
-func resetCyra(x *apitest.OAuth) authapi.OneTimePassword {
+func resetCyra(x *apitest.OAuth) operator.OneTimePassword {
 	x.T.Helper()
-	made, err := x.Server.ResetPassword(x.T.Context(), authapi.Operator{}, "cyra", authapi.Cleanup{Identities: true})
+	made, err := x.Server.ResetPassword(x.T.Context(), operator.Operator{}, "cyra", account.Cleanup{Identities: true})
 	if err != nil {
 		x.T.Fatal(err)
 	}
@@ -89,7 +92,7 @@ func TestClaim_OnlyAnUnusedAccount(t *testing.T) {
 	exported := func(x *apitest.OAuth) { x.Import(object{"type": "user", "email": cyrasAddress, "has_password": true}) }
 	level6 := func(x *apitest.OAuth) { x.Cluster.SetLevel(state.Level6) }
 	level7 := func(x *apitest.OAuth) { x.Cluster.SetLevel(state.Level7) }
-	disable := func(x *apitest.OAuth) { x.Server.SetUserDisabled(x.T.Context(), authapi.Operator{}, "cyra", true, "") }
+	disable := func(x *apitest.OAuth) { x.Server.SetUserDisabled(x.T.Context(), operator.Operator{}, "cyra", true, "") }
 	const closed = "registration_closed"
 	for _, c := range []struct {
 		name     string
@@ -178,7 +181,7 @@ func TestClaim_OnlyIfTheProviderVouches(t *testing.T) {
 			x := startCompanyWithLog(t, true, &log).Ready("company")
 			if c.refusedAs == "" { // imported accounts demand the most, and created ones the least
 				x.Import(object{"type": "user", "username": "cyra", "email": c.email})
-			} else if _, err := x.Server.CreateUser(t.Context(), authapi.Operator{}, "cyra", c.email); err != nil {
+			} else if _, err := x.Server.CreateUser(t.Context(), operator.Operator{}, "cyra", c.email); err != nil {
 				t.Fatal(err)
 			}
 			x.IDP.Set(idp.User{Subject: "1", Email: c.email, Unverified: true}) // userinfo vouches for nothing
@@ -227,7 +230,7 @@ func TestClaim_NoAddressAtGitHub(t *testing.T) {
 	for _, closed := range []bool{true, false} {
 		for _, email := range []string{cyrasAddress, second} {
 			x := apitest.StartOAuth(t, func(c *authapi.Config) { c.Auth.RegistrationClosed = closed }, idp.GitHub())
-			_, err := x.Server.CreateUser(t.Context(), authapi.Operator{}, "cyra", email)
+			_, err := x.Server.CreateUser(t.Context(), operator.Operator{}, "cyra", email)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -3,9 +3,9 @@ package oauth_test
 import (
 	"testing"
 
-	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/idp"
+	"sluice/authapi/operator"
 	"sluice/raftfsm/state"
 )
 
@@ -49,12 +49,12 @@ func TestEmail_CorrectedByAnOperator(t *testing.T) {
 	x := apitest.StartOAuth(t, nil).Ready("google")
 	x.IDP.Set(idp.User{Subject: "1", Name: "cyra", Email: cyrasAddress})
 	tokenFrom(x, "google")
-	reset, err := x.Server.IssueResetCode(t.Context(), authapi.Operator{}, "cyra")
+	reset, err := x.Server.IssueResetCode(t.Context(), operator.Operator{}, "cyra")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for address, accepted := range map[string]bool{"no address": false, x.Register().Email: false, "Work@example.com": true} {
-		if _, err := x.Server.Repairs().SetEmail(t.Context(), authapi.Operator{Name: "olga"}, "cyra", address); (err == nil) != accepted {
+		if _, err := x.Server.Repairs().SetEmail(t.Context(), operator.Operator{Name: "olga"}, "cyra", address); (err == nil) != accepted {
 			t.Errorf("%q: the error is %v, want accepted = %t", address, err, accepted)
 		}
 	}
@@ -90,7 +90,7 @@ func TestEmail_AnOldImportOpensNoOtherAccount(t *testing.T) {
 		}
 	}
 	x.Import(line)
-	if _, err := x.Server.Repairs().SetEmail(t.Context(), authapi.Operator{}, "cyra", "new@example.com"); err != nil {
+	if _, err := x.Server.Repairs().SetEmail(t.Context(), operator.Operator{}, "cyra", "new@example.com"); err != nil {
 		t.Fatal(err)
 	}
 	wantRefused("the address is free")

@@ -13,6 +13,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi"
+	"sluice/authapi/account/oauth"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/idp"
 )
@@ -162,14 +163,14 @@ func TestIdentities_NeverWithoutAWayIn(t *testing.T) {
 	token := a.Object(t)["token"].(string)
 	x.Want(x.Send("DELETE", "/api/v1/auth/identities/google", token, nil), 409, "last_sign_in")
 	// An identity of a provider that is not configured opens nothing.
-	other := authapi.OAuthProvider{Name: "acme", Kind: "oidc", ClientID: idp.ClientID, ClientSecret: idp.ClientSecret, Issuer: x.IDP.URL}
-	google := authapi.OAuthProvider{Name: "google", ClientID: idp.ClientID, ClientSecret: idp.ClientSecret, Issuer: x.IDP.URL}
-	if err := x.Server.SetOAuth(authapi.OAuthConfig{Providers: []authapi.OAuthProvider{google, other}}); err != nil {
+	other := oauth.Provider{Name: "acme", Kind: "oidc", ClientID: idp.ClientID, ClientSecret: idp.ClientSecret, Issuer: x.IDP.URL}
+	google := oauth.Provider{Name: "google", ClientID: idp.ClientID, ClientSecret: idp.ClientSecret, Issuer: x.IDP.URL}
+	if err := x.Server.SetOAuth(oauth.Settings{Providers: []oauth.Provider{google, other}}); err != nil {
 		t.Fatal(err)
 	}
 	x.Ready("google").Ready("acme")
 	x.Want(b.Get(beginLink(x, b, token, "acme", nil)), 200, "")
-	if err := x.Server.SetOAuth(authapi.OAuthConfig{Providers: []authapi.OAuthProvider{google}}); err != nil {
+	if err := x.Server.SetOAuth(oauth.Settings{Providers: []oauth.Provider{google}}); err != nil {
 		t.Fatal(err)
 	}
 	x.Ready("google")
@@ -315,7 +316,7 @@ func TestIdentities_LinkGitHub(t *testing.T) {
 func FuzzOAuthCallback(f *testing.F) {
 	cfg, _, _, _ := apitest.NewConfig(func(cfg *authapi.Config) {
 		cfg.Limit.Anonymous = apitest.Rule(1e9)
-		cfg.OAuth = authapi.OAuthConfig{RedirectURIs: []string{apitest.ReturnTo}, Providers: []authapi.OAuthProvider{{
+		cfg.OAuth = oauth.Settings{RedirectURIs: []string{apitest.ReturnTo}, Providers: []oauth.Provider{{
 			Name: "google", ClientID: "id", ClientSecret: "secret", Issuer: "http://127.0.0.1:1",
 			AuthURL: "http://127.0.0.1:1/a", TokenURL: "http://127.0.0.1:1/t", JWKSURL: "http://127.0.0.1:1/k", // nobody is there
 		}}}
@@ -373,7 +374,7 @@ func FuzzOAuthCallback(f *testing.F) {
 func TestAttack_StolenToken(t *testing.T) {
 	t.Parallel()
 	x := apitest.StartOAuth(t, func(cfg *authapi.Config) {
-		cfg.OAuth.Providers = append(cfg.OAuth.Providers, authapi.OAuthProvider{
+		cfg.OAuth.Providers = append(cfg.OAuth.Providers, oauth.Provider{
 			Name: "beta", Kind: "oidc", ClientID: idp.ClientID, ClientSecret: idp.ClientSecret, Issuer: cfg.OAuth.Providers[0].Issuer})
 	}).Ready("google").Ready("beta")
 	const link, unlink = "/api/v1/auth/identities/beta/link", "/api/v1/auth/identities/google"

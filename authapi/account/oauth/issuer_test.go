@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/account/oauth"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/idp"
 	"sluice/raftfsm/state"
@@ -23,13 +24,13 @@ func TestOAuth_IssuerChanges(t *testing.T) {
 			next := idp.Start(t, func() time.Time { return x.Clock.Now() }, opts...)
 			configure := func(at *idp.Server, previous ...string) {
 				t.Helper()
-				p := authapi.OAuthProvider{Name: name, ClientID: idp.ClientID, ClientSecret: idp.ClientSecret, PreviousIssuers: previous}
+				p := oauth.Provider{Name: name, ClientID: idp.ClientID, ClientSecret: idp.ClientSecret, PreviousIssuers: previous}
 				if name == "google" {
 					p.Issuer = at.URL
 				} else {
 					p.AuthURL, p.TokenURL, p.UserInfoURL = at.URL+"/authorize", at.URL+"/token", at.URL+"/user"
 				}
-				if err := x.Server.SetOAuth(authapi.OAuthConfig{RedirectURIs: []string{apitest.ReturnTo}, Providers: []authapi.OAuthProvider{p}}); err != nil {
+				if err := x.Server.SetOAuth(oauth.Settings{RedirectURIs: []string{apitest.ReturnTo}, Providers: []oauth.Provider{p}}); err != nil {
 					t.Fatal(err)
 				}
 				x.Ready(name)
@@ -73,7 +74,7 @@ func TestOAuth_IssuerChanges(t *testing.T) {
 			x.Want(x.Send("DELETE", "/api/v1/auth/identities/"+name, a.Object(t)["token"].(string), nil), 409, "last_sign_in")
 
 			// The name is taken out, and used again.
-			if err := x.Server.SetOAuth(authapi.OAuthConfig{}); err != nil {
+			if err := x.Server.SetOAuth(oauth.Settings{}); err != nil {
 				t.Fatal(err)
 			}
 			configure(next)

@@ -4,14 +4,14 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/authapi"
 	"sluice/authapi/account/password"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/idp"
+	"sluice/authapi/operator"
 )
 
 // linkQuery returns the query of the link for the provider "google".
-func linkQuery(t *testing.T, made authapi.OneTimePassword) string {
+func linkQuery(t *testing.T, made operator.OneTimePassword) string {
 	t.Helper()
 	for _, link := range made.Links {
 		if query, ok := strings.CutPrefix(link, apitest.PublicURL+"/api/v1/auth/google"); ok {
@@ -39,11 +39,11 @@ func TestOneTimeLink_GivesTheAccountBack(t *testing.T) {
 
 func TestOneTimeLink_EndsWithItsPassword(t *testing.T) {
 	t.Parallel()
-	for name, end := range map[string]func(*apitest.OAuth, authapi.OneTimePassword){
-		"expired":       func(x *apitest.OAuth, _ authapi.OneTimePassword) { x.Clock.Advance(password.OneTimeLife) },
-		"replaced":      func(x *apitest.OAuth, _ authapi.OneTimePassword) { resetCyra(x) },
-		"password used": func(x *apitest.OAuth, made authapi.OneTimePassword) { x.Want(useOneTime(x, made.Password), 200, "") },
-		"link used": func(x *apitest.OAuth, made authapi.OneTimePassword) {
+	for name, end := range map[string]func(*apitest.OAuth, operator.OneTimePassword){
+		"expired":       func(x *apitest.OAuth, _ operator.OneTimePassword) { x.Clock.Advance(password.OneTimeLife) },
+		"replaced":      func(x *apitest.OAuth, _ operator.OneTimePassword) { resetCyra(x) },
+		"password used": func(x *apitest.OAuth, made operator.OneTimePassword) { x.Want(useOneTime(x, made.Password), 200, "") },
+		"link used": func(x *apitest.OAuth, made operator.OneTimePassword) {
 			x.Want(x.SignIn(x.Browser(), "trusted", linkQuery(x.T, made)), 200, "")
 			x.Want(useOneTime(x, made.Password), 401, "invalid_credentials")
 		},

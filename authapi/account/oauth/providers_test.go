@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"sluice/authapi"
+	"sluice/authapi/account/oauth"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/idp"
 )
@@ -15,7 +16,7 @@ func TestOAuth_BuiltInEndpoints(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, func(cfg *authapi.Config) {
 		cfg.PublicURL = apitest.PublicURL
-		cfg.OAuth.Providers = []authapi.OAuthProvider{
+		cfg.OAuth.Providers = []oauth.Provider{
 			{Name: "google", ClientID: "g-id", ClientSecret: "g-secret"}, {Name: "github", ClientID: "h-id", ClientSecret: "h-secret"},
 		}
 	})
@@ -80,7 +81,7 @@ func TestOAuth_NotConfigured(t *testing.T) {
 func TestOAuth_PlainNamesWithoutTLS(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, func(cfg *authapi.Config) {
-		cfg.OAuth.Providers = []authapi.OAuthProvider{{Name: "google", ClientID: "id", ClientSecret: "secret"}}
+		cfg.OAuth.Providers = []oauth.Provider{{Name: "google", ClientID: "id", ClientSecret: "secret"}}
 	})
 	a := e.Do("GET", "/api/v1/auth/google", "", "Host", "localhost:8080")
 	e.Want(a, 302, "")
@@ -98,10 +99,10 @@ func TestOAuth_SetOAuth(t *testing.T) {
 	x := apitest.StartOAuth(t, nil).Ready("google")
 	b := x.Browser()
 	begun := x.IDP.Authorize(t, b.Begin("google", ""))
-	if err := x.Server.SetOAuth(authapi.OAuthConfig{Providers: []authapi.OAuthProvider{{Name: "google"}}}); err == nil || !strings.Contains(err.Error(), "client id is missing") {
+	if err := x.Server.SetOAuth(oauth.Settings{Providers: []oauth.Provider{{Name: "google"}}}); err == nil || !strings.Contains(err.Error(), "client id is missing") {
 		t.Errorf("a provider without a client: %v", err)
 	}
-	good := authapi.OAuthConfig{Providers: []authapi.OAuthProvider{
+	good := oauth.Settings{Providers: []oauth.Provider{
 		{Name: "acme", Kind: "oidc", ClientID: idp.ClientID, ClientSecret: idp.ClientSecret, Issuer: x.IDP.URL},
 		{Name: "google", ClientID: idp.ClientID, ClientSecret: idp.ClientSecret, Issuer: x.IDP.URL},
 	}}
@@ -120,14 +121,14 @@ func TestOAuth_SetOAuth(t *testing.T) {
 	if name := x.Send("GET", "/api/v1/auth/me", a.Object(t)["token"].(string), nil).Object(t)["user"].(object)["username"]; name == "ada" {
 		t.Error("a subject of one provider signed in to the account of another's")
 	}
-	for _, bad := range []authapi.OAuthConfig{
-		{Providers: []authapi.OAuthProvider{{Name: "login", Kind: "oidc", ClientID: "x", Issuer: x.IDP.URL}}},
-		{Providers: []authapi.OAuthProvider{{Name: "identities", Kind: "oidc", ClientID: "x", Issuer: x.IDP.URL}}},
-		{Providers: []authapi.OAuthProvider{{Name: "A", Kind: "oidc", ClientID: "x", Issuer: x.IDP.URL}}},
-		{Providers: []authapi.OAuthProvider{{Name: "a", Kind: "saml", ClientID: "x", Issuer: x.IDP.URL}}},
-		{Providers: []authapi.OAuthProvider{{Name: "a", Kind: "oidc", ClientID: "x"}}},
-		{Providers: []authapi.OAuthProvider{{Name: "a", Kind: "github", ClientID: "x"}}},
-		{Providers: []authapi.OAuthProvider{good.Providers[0], good.Providers[0]}},
+	for _, bad := range []oauth.Settings{
+		{Providers: []oauth.Provider{{Name: "login", Kind: "oidc", ClientID: "x", Issuer: x.IDP.URL}}},
+		{Providers: []oauth.Provider{{Name: "identities", Kind: "oidc", ClientID: "x", Issuer: x.IDP.URL}}},
+		{Providers: []oauth.Provider{{Name: "A", Kind: "oidc", ClientID: "x", Issuer: x.IDP.URL}}},
+		{Providers: []oauth.Provider{{Name: "a", Kind: "saml", ClientID: "x", Issuer: x.IDP.URL}}},
+		{Providers: []oauth.Provider{{Name: "a", Kind: "oidc", ClientID: "x"}}},
+		{Providers: []oauth.Provider{{Name: "a", Kind: "github", ClientID: "x"}}},
+		{Providers: []oauth.Provider{good.Providers[0], good.Providers[0]}},
 		{RedirectURIs: []string{"javascript:alert(1)"}},
 	} {
 		if err := x.Server.SetOAuth(bad); err == nil {
@@ -144,11 +145,11 @@ func TestCheckRedirectURI(t *testing.T) {
 		"javascript:alert(1)": false, "data:text/html,x": false, "file:///etc/passwd": false, "https:///x": false, "https://u:p@a.example/": false, "": false,
 		"https://a.example/" + strings.Repeat("x", 1024): false, "https://a.example/\n": false, "intent://x": false,
 	} {
-		if err := authapi.CheckRedirectURI(uri, true); (err == nil) != ok {
+		if err := oauth.CheckRedirectURI(uri, true); (err == nil) != ok {
 			t.Errorf("%q: %v", uri, err)
 		}
 	}
-	if err := authapi.CheckRedirectURI("http://a.example/x", false); err != nil {
+	if err := oauth.CheckRedirectURI("http://a.example/x", false); err != nil {
 		t.Errorf("http where the API has no TLS either: %v", err)
 	}
 }

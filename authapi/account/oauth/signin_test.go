@@ -15,6 +15,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"sluice/authapi"
+	"sluice/authapi/account/oauth"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/idp"
 	"sluice/authapi/web"
@@ -304,7 +305,7 @@ func TestOAuth_EmailVerified(t *testing.T) {
 	t.Parallel()
 	x := apitest.StartOAuth(t, func(c *authapi.Config) {
 		trusted := c.OAuth.Providers[0]
-		trusted.Name, trusted.Kind, trusted.TrustEmail = "trusted", authapi.KindOIDC, true
+		trusted.Name, trusted.Kind, trusted.TrustEmail = "trusted", oauth.KindOIDC, true
 		c.OAuth.Providers = append(c.OAuth.Providers, trusted)
 	}).Ready("google").Ready("trusted")
 	claims := func(email, verified any) func(jwt.MapClaims) {
@@ -357,11 +358,11 @@ func TestOAuth_EmailVerified(t *testing.T) {
 	x.IDP.Set(idp.User{Subject: "eve", Name: "eve", Email: owner.Email, Unverified: true})
 	x.Want(x.SignIn(x.Browser(), "trusted", ""), 409, "email_in_use")
 
-	for _, p := range []authapi.OAuthProvider{
+	for _, p := range []oauth.Provider{
 		{Name: "google", ClientID: "a", TrustEmail: true}, {Name: "github", ClientID: "a", TrustEmail: true},
-		{Name: "acme", Kind: authapi.KindOIDC, Issuer: "https://accounts.google.com", ClientID: "a", TrustEmail: true},
+		{Name: "acme", Kind: oauth.KindOIDC, Issuer: "https://accounts.google.com", ClientID: "a", TrustEmail: true},
 	} {
-		if err := x.Server.SetOAuth(authapi.OAuthConfig{Providers: []authapi.OAuthProvider{p}}); !errors.Is(err, authapi.ErrTrustEmail) {
+		if err := x.Server.SetOAuth(oauth.Settings{Providers: []oauth.Provider{p}}); !errors.Is(err, oauth.ErrTrustEmail) {
 			t.Errorf("addresses of %s can be trusted: %v", p.Name, err)
 		}
 	}
@@ -372,7 +373,7 @@ func TestOAuth_TakeEmail(t *testing.T) {
 	t.Parallel()
 	x := apitest.StartOAuth(t, func(c *authapi.Config) {
 		trusted := c.OAuth.Providers[0]
-		trusted.Name, trusted.Kind, trusted.TrustEmail = "trusted", authapi.KindOIDC, true
+		trusted.Name, trusted.Kind, trusted.TrustEmail = "trusted", oauth.KindOIDC, true
 		c.OAuth.Providers = append(c.OAuth.Providers, trusted)
 	}).Ready("google").Ready("trusted")
 	stranger := x.Register()

@@ -9,6 +9,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/route"
+	"sluice/authapi/web"
 )
 
 func TestCORS_Preflight(t *testing.T) {
@@ -45,9 +47,9 @@ func TestCORS_Preflight(t *testing.T) {
 // Libraries for tracing add headers to all requests of a page. The browser sends none unless the preflight's response names each.
 func TestCORS_NamesWhatIsAsked(t *testing.T) {
 	t.Parallel()
-	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *authapi.Route) {
+	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *route.Route) {
 		c.CORS.Origins = []string{apitest.PageOrigin}
-		r.CORS = &authapi.RouteCORS{CORSConfig: authapi.CORSConfig{Origins: []string{apitest.PageOrigin}}, Headers: []string{"X-Client"}}
+		r.CORS = &route.RouteCORS{CORSConfig: web.CORSConfig{Origins: []string{apitest.PageOrigin}}, Headers: []string{"X-Client"}}
 	})
 	for _, path := range []string{"/api/v1/auth/me", "/api/v1/events"} {
 		ask := func(origin string, lines ...string) (names []string, a apitest.Answer) {

@@ -10,19 +10,21 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/route"
+	"sluice/authapi/web"
 )
 
 func TestRouteCookies(t *testing.T) {
 	t.Parallel()
 	const shop = "https://shop.example.com"
-	up, pages := apitest.CookieEcho(t), authapi.CORSConfig{Origins: []string{shop}}
+	up, pages := apitest.CookieEcho(t), web.CORSConfig{Origins: []string{shop}}
 	e := apitest.StartForPages(t, func(c *authapi.Config) {
-		c.Routes = []authapi.Route{
+		c.Routes = []route.Route{
 			{PathPrefix: "/app", Upstream: up, Cookies: true},
 			{PathPrefix: "/app/admin", Upstream: up},
-			{PathPrefix: "/shop", Upstream: up, Cookies: true, CORS: &authapi.RouteCORS{CORSConfig: pages, Credentials: true}},
-			{PathPrefix: "/feed", Upstream: up, Cookies: true, CORS: &authapi.RouteCORS{CORSConfig: pages}},
-			{PathPrefix: "/open", Upstream: up, Cookies: true, Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}}},
+			{PathPrefix: "/shop", Upstream: up, Cookies: true, CORS: &route.RouteCORS{CORSConfig: pages, Credentials: true}},
+			{PathPrefix: "/feed", Upstream: up, Cookies: true, CORS: &route.RouteCORS{CORSConfig: pages}},
+			{PathPrefix: "/open", Upstream: up, Cookies: true, Rules: []route.RouteRule{{Methods: []string{"*"}, Anonymous: true}}},
 		}
 	})
 	p := e.Register()
@@ -70,7 +72,7 @@ func TestRouteCookies(t *testing.T) {
 
 func TestRouteCookies_WebSocket(t *testing.T) {
 	t.Parallel()
-	e, handshakes := apitest.StartSocketGateway(t, func(c *authapi.Config, r *authapi.Route) { c.Auth.CookieSessions, r.Cookies = true, true })
+	e, handshakes := apitest.StartSocketGateway(t, func(c *authapi.Config, r *route.Route) { c.Auth.CookieSessions, r.Cookies = true, true })
 	token := apitest.SignedIn(t, e.Server, e.Cluster)
 	ctx, cancel := context.WithTimeout(t.Context(), apitest.Timeout)
 	defer cancel()

@@ -8,6 +8,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/route"
+	"sluice/authapi/web"
 )
 
 // TestRouteCORS: a route's own list stands in place of the global one and of what the upstream says.
@@ -19,14 +21,14 @@ func TestRouteCORS(t *testing.T) {
 		w.Header().Set("Access-Control-Allow-Origin", "*")
 		w.Header().Set("Access-Control-Allow-Credentials", "true")
 		w.Header().Set("Vary", "Accept")
-	}, func(c *authapi.Config, r *authapi.Route) {
+	}, func(c *authapi.Config, r *route.Route) {
 		c.CORS.Origins = []string{"https://api.example"}
-		r.CORS = &authapi.RouteCORS{
-			CORSConfig: authapi.CORSConfig{Origins: []string{"https://app.example"}, MaxAge: time.Minute},
+		r.CORS = &route.RouteCORS{
+			CORSConfig: web.CORSConfig{Origins: []string{"https://app.example"}, MaxAge: time.Minute},
 			Headers:    []string{"X-Client"}, Expose: []string{"Link"},
 		}
-		c.Routes = append(c.Routes, authapi.Route{
-			Name: "plain", PathPrefix: "/plain", Upstream: r.Upstream, Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}},
+		c.Routes = append(c.Routes, route.Route{
+			Name: "plain", PathPrefix: "/plain", Upstream: r.Upstream, Rules: []route.RouteRule{{Methods: []string{"*"}, Anonymous: true}},
 		})
 	})
 	preflight := func(path, origin string) apitest.Answer {

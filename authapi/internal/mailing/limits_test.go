@@ -13,6 +13,7 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/internal/mail/mailtest"
 	"sluice/authapi/internal/testhook"
+	"sluice/authapi/policy"
 	"sluice/raftfsm/state"
 )
 
@@ -101,7 +102,7 @@ func (s *site) wantMails(to string, want int) {
 // All calls come from one address, with a node's default limits. Four colleagues join in a minute.
 func TestLimits_AnOfficeJoins(t *testing.T) {
 	t.Parallel()
-	s := startSite(t, 100, func(c *authapi.Config) { c.Limit = authapi.DefaultLimits() })
+	s := startSite(t, 100, func(c *authapi.Config) { c.Limit = policy.DefaultLimits() })
 	var colleagues []string
 	for i := range 40 {
 		colleagues = append(colleagues, fmt.Sprintf("colleague%d@example.com", i))

@@ -8,7 +8,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/internal/mailing"
 	"sluice/authapi/policy"
@@ -44,7 +43,7 @@ func FuzzQuote(f *testing.F) {
 // A stranger uses up a recipient's limit as its window begins, which is the worst case for a sliding window. The real limiter must
 // admit another mail while the last code is still valid.
 func TestCodeLife_OutlastsTheLimit(t *testing.T) {
-	set, err := policy.Compile(authapi.DefaultLimits(), nil, policy.DefaultResources(), nil)
+	set, err := policy.Compile(policy.DefaultLimits(), nil, policy.DefaultResources(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,6 +7,9 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/edge"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 )
 
 // passed sends a request n times through the gateway and each dialect of forward auth. It counts the answers other than 429.
@@ -27,14 +30,14 @@ func TestAnonymousLimit_AndExemptNetworks(t *testing.T) {
 	t.Parallel()
 	s := newShop(t, func(c *authapi.Config) {
 		c.Limit.Anonymous, c.Limit.ExemptNetworks = apitest.Rule(3), []netip.Prefix{netip.MustParsePrefix("198.51.100.0/24")}
-		c.Limit.Policies = []authapi.Policy{
-			{Name: "each", Rule: apitest.Rule(2), By: []authapi.Dimension{authapi.ByAddress}, Routes: []string{"/keyed"}},
-			{Name: "all", Rule: apitest.Rule(0), By: []authapi.Dimension{authapi.ByRoute}, Routes: []string{"/closed"}},
+		c.Limit.Policies = []policy.Policy{
+			{Name: "each", Rule: apitest.Rule(2), By: []policy.Dimension{policy.ByAddress}, Routes: []string{"/keyed"}},
+			{Name: "all", Rule: apitest.Rule(0), By: []policy.Dimension{policy.ByRoute}, Routes: []string{"/closed"}},
 		}
-	}, authapi.Route{PathPrefix: "/", Rules: anybody}, authapi.Route{PathPrefix: "/keyed", Rules: guarded},
-		authapi.Route{PathPrefix: "/closed", Rules: anybody},
-		authapi.Route{PathPrefix: "/health", Exact: true, Rules: anybody, AnonymousLimit: new(apitest.Rule(9))},
-		authapi.Route{PathPrefix: "/signup", Exact: true, Rules: anybody, AnonymousLimit: new(apitest.Rule(1))})
+	}, route.Route{PathPrefix: "/", Rules: anybody}, route.Route{PathPrefix: "/keyed", Rules: guarded},
+		route.Route{PathPrefix: "/closed", Rules: anybody},
+		route.Route{PathPrefix: "/health", Exact: true, Rules: anybody, AnonymousLimit: new(apitest.Rule(9))},
+		route.Route{PathPrefix: "/signup", Exact: true, Rules: anybody, AnonymousLimit: new(apitest.Rule(1))})
 	const office = "198.51.100.7"
 	key := s.PutKey(nil, "*")
 	for _, test := range []struct {
@@ -65,7 +68,7 @@ func TestAnonymousLimit_AndExemptNetworks(t *testing.T) {
 		described, verified := 0, 0
 		body := apitest.Encode(map[string]any{"credential": "wrong", "route": test.route, "ip": test.from})
 		for range 12 {
-			d := &authapi.Description{Method: "GET", Host: "a", Path: test.route, Source: netip.MustParseAddr(test.from)}
+			d := &edge.Description{Method: "GET", Host: "a", Path: test.route, Source: netip.MustParseAddr(test.from)}
 			if s.Server.CheckDescribed(d).Status == 200 {
 				described++
 			}

@@ -23,10 +23,10 @@ func (s *shop) forwards(t *testing.T, target, host string, headers ...string) bo
 // A route for "/" hides only the calls that `sluice config check` names, and none on api_hosts.
 func TestOwnPaths_BesideARouteForEverything(t *testing.T) {
 	t.Parallel()
-	all := authapi.Route{PathPrefix: "/", Rules: anybody}
+	all := route.Route{PathPrefix: "/", Rules: anybody}
 	shared := newShop(t, nil, all)
 	listed := newShop(t, func(c *authapi.Config) { c.APIHosts = []string{"auth.example"} },
-		all, authapi.Route{PathPrefix: "/api/v1/balances", Rules: anybody}, authapi.Route{PathPrefix: "/oauth2/mine", Rules: anybody})
+		all, route.Route{PathPrefix: "/api/v1/balances", Rules: anybody}, route.Route{PathPrefix: "/oauth2/mine", Rules: anybody})
 	patterns := []string{"/console", "/console/", "/api/v1/organizations/x/unknown", "/api/v1/organizations/x/owners/a%2Fb"}
 	for _, r := range apitest.RouteRows(shared.Server) {
 		patterns = append(patterns, strings.TrimSuffix(r.Pattern, "/*"))
@@ -58,16 +58,16 @@ func TestOwnPaths_BesideARouteForEverything(t *testing.T) {
 func TestOwnPaths_ConsoleSharesNoHostWithPages(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
-		route  authapi.Route
+		route  route.Route
 		status int
 	}{
-		"keys in headers":       {authapi.Route{Rules: guarded}, 200},
-		"pages on another host": {authapi.Route{Rules: anybody, Host: "shop.example"}, 200},
-		"anonymous":             {authapi.Route{Rules: anybody}, 404},
-		"cookies":               {authapi.Route{Rules: guarded, Cookies: true}, 404},
-		"keys in links":         {authapi.Route{Rules: guarded, Credentials: []string{"query:key"}}, 404},
-		"HTTP Basic":            {authapi.Route{Rules: guarded, Credentials: []string{"basic"}}, 404},
-		"another scheme":        {authapi.Route{Rules: guarded, Credentials: []string{"scheme:Token"}}, 200},
+		"keys in headers":       {route.Route{Rules: guarded}, 200},
+		"pages on another host": {route.Route{Rules: anybody, Host: "shop.example"}, 200},
+		"anonymous":             {route.Route{Rules: anybody}, 404},
+		"cookies":               {route.Route{Rules: guarded, Cookies: true}, 404},
+		"keys in links":         {route.Route{Rules: guarded, Credentials: []string{"query:key"}}, 404},
+		"HTTP Basic":            {route.Route{Rules: guarded, Credentials: []string{"basic"}}, 404},
+		"another scheme":        {route.Route{Rules: guarded, Credentials: []string{"scheme:Token"}}, 200},
 	} {
 		test.route.PathPrefix = "/"
 		s := newShop(t, func(c *authapi.Config) { c.APIHosts = []string{"auth.example"} }, test.route)
@@ -80,7 +80,7 @@ func TestOwnPaths_ConsoleSharesNoHostWithPages(t *testing.T) {
 // ServesBrowsers relies on this: a link can make a browser send HTTP Basic and cookies.
 func TestOwnPaths_HeaderRoutesTakeNothingThatALinkSends(t *testing.T) {
 	t.Parallel()
-	s := newShop(t, nil, authapi.Route{PathPrefix: "/a"}, authapi.Route{PathPrefix: "/b", Credentials: []string{"header:Authorization"}})
+	s := newShop(t, nil, route.Route{PathPrefix: "/a"}, route.Route{PathPrefix: "/b", Credentials: []string{"header:Authorization"}})
 	key := s.PutKey(nil, "*")
 	for _, user := range []string{key + ":", ":" + key} {
 		basic := "Authorization: Basic " + base64.StdEncoding.EncodeToString([]byte(user))

@@ -38,11 +38,11 @@ func TestPattern_NarrowestWins(t *testing.T) {
 
 func TestPattern_NoSpellingGetsAroundARule(t *testing.T) {
 	t.Parallel()
-	s := newShop(t, nil, authapi.Route{PathPrefix: "/", Rules: anybody},
-		authapi.Route{PathPrefix: "/admin", Exact: true, Rules: guarded},
-		authapi.Route{PathPrefix: "/users/{id}/secrets", Template: true, Exact: true, Rules: guarded},
-		authapi.Route{PathPrefix: "/files", Rules: guarded}, authapi.Route{PathPrefix: "/files/keys", Rules: guarded},
-		authapi.Route{PathPrefix: "/files/{name}", Template: true, Exact: true, Rules: anybody})
+	s := newShop(t, nil, route.Route{PathPrefix: "/", Rules: anybody},
+		route.Route{PathPrefix: "/admin", Exact: true, Rules: guarded},
+		route.Route{PathPrefix: "/users/{id}/secrets", Template: true, Exact: true, Rules: guarded},
+		route.Route{PathPrefix: "/files", Rules: guarded}, route.Route{PathPrefix: "/files/keys", Rules: guarded},
+		route.Route{PathPrefix: "/files/{name}", Template: true, Exact: true, Rules: anybody})
 	for _, target := range []string{"/admin/help", "/users/7", "/users/secrets", "/files/a", "/files/Acme%20Inc.", "/files/a%40b.c"} {
 		s.want(t, request{method: "GET", target: target}, "200")
 	}
@@ -70,7 +70,7 @@ func TestPattern_StripPrefix(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartGateway(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Location", "http://"+r.Host+r.URL.Path+"/next")
-	}, func(_ *authapi.Config, r *authapi.Route) {
+	}, func(_ *authapi.Config, r *route.Route) {
 		r.PathPrefix, r.Template, r.StripPrefix, r.Rules = "/shops/{shop}", true, true, anybody
 	})
 	if got := (&shop{API: e}).plain(t, "/shops/acme/cart", "a").Header.Get("Location"); got != "/shops/acme/cart/next" {

@@ -9,16 +9,17 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 )
 
-var anyCredential = []authapi.RouteRule{{Methods: []string{"*"}}}
+var anyCredential = []route.RouteRule{{Methods: []string{"*"}}}
 
-func quota(name string, limit int64, routes ...string) authapi.Policy {
-	return authapi.Policy{Name: name, By: []authapi.Dimension{authapi.ByKey}, Routes: routes, Rule: apitest.Monthly(limit)}
+func quota(name string, limit int64, routes ...string) policy.Policy {
+	return policy.Policy{Name: name, By: []policy.Dimension{policy.ByKey}, Routes: routes, Rule: apitest.Monthly(limit)}
 }
 
-func rate(name string, limit int64, routes ...string) authapi.Policy {
-	return authapi.Policy{Name: name, By: []authapi.Dimension{authapi.ByKey}, Routes: routes, Rule: apitest.Rule(limit)}
+func rate(name string, limit int64, routes ...string) policy.Policy {
+	return policy.Policy{Name: name, By: []policy.Dimension{policy.ByKey}, Routes: routes, Rule: apitest.Rule(limit)}
 }
 
 // counters returns the names of the configured policies that have counted a request.
@@ -36,27 +37,27 @@ func counters(a apitest.Answer) string {
 func TestReadings_NeverMakeAPaidRequestFree(t *testing.T) {
 	t.Parallel()
 	onlyPost, byRoute := quota("own", 99, "rep"), quota("paid", 99, "app")
-	onlyPost.Methods, byRoute.By = []string{"POST"}, []authapi.Dimension{authapi.ByKey, authapi.ByRoute}
-	crowd := []authapi.Policy{quota("paid", 99, "app")}
+	onlyPost.Methods, byRoute.By = []string{"POST"}, []policy.Dimension{policy.ByKey, policy.ByRoute}
+	crowd := []policy.Policy{quota("paid", 99, "app")}
 	for i := range policy.MaxCharges - 1 {
 		crowd = append(crowd, rate(fmt.Sprint("r", i), 99, "rep"))
 	}
 	for name, test := range map[string]struct {
-		policies []authapi.Policy
+		policies []policy.Policy
 		want     string
 	}{
-		"no policy":                     {[]authapi.Policy{quota("paid", 99, "app")}, "paid"},
-		"a rate":                        {[]authapi.Policy{quota("paid", 99, "app"), rate("strict", 99, "rep")}, "paid strict"},
-		"a quota of all routes":         {[]authapi.Policy{quota("paid", 99, "app"), quota("all", 99)}, "paid all"},
-		"a quota for another method":    {[]authapi.Policy{quota("paid", 99, "app"), onlyPost}, "paid"},
-		"another quota in its place":    {[]authapi.Policy{quota("paid", 99, "app"), quota("own", 99, "rep")}, "own"},
-		"a counter for each route":      {[]authapi.Policy{byRoute}, "paid"},
+		"no policy":                     {[]policy.Policy{quota("paid", 99, "app")}, "paid"},
+		"a rate":                        {[]policy.Policy{quota("paid", 99, "app"), rate("strict", 99, "rep")}, "paid strict"},
+		"a quota of all routes":         {[]policy.Policy{quota("paid", 99, "app"), quota("all", 99)}, "paid all"},
+		"a quota for another method":    {[]policy.Policy{quota("paid", 99, "app"), onlyPost}, "paid"},
+		"another quota in its place":    {[]policy.Policy{quota("paid", 99, "app"), quota("own", 99, "rep")}, "own"},
+		"a counter for each route":      {[]policy.Policy{byRoute}, "paid"},
 		"as many policies as may count": {crowd, "paid r0 r1 r2 r3 r4 r5"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newShop(t, func(c *authapi.Config) { c.Limit.Policies = test.policies },
-				authapi.Route{Name: "app", PathPrefix: "/", Rules: anyCredential}, authapi.Route{Name: "rep", PathPrefix: "/rep", Rules: anyCredential})
+				route.Route{Name: "app", PathPrefix: "/", Rules: anyCredential}, route.Route{Name: "rep", PathPrefix: "/rep", Rules: anyCredential})
 			key := "X-API-Key: " + s.PutKey(nil)
 			targets := []string{"/rep.json", "/Rep", "//rep", "/rep;a", "/rep%2Fx"}
 			for _, target := range targets {
@@ -77,8 +78,8 @@ func TestReadings_NeverMakeAPaidRequestFree(t *testing.T) {
 
 func TestReadings_UsedUpQuotaRefusesInEveryWay(t *testing.T) {
 	t.Parallel()
-	s := newShop(t, func(c *authapi.Config) { c.Limit.Policies = []authapi.Policy{quota("paid", 1, "app")} },
-		authapi.Route{Name: "app", PathPrefix: "/", Rules: anyCredential}, authapi.Route{Name: "rep", PathPrefix: "/rep", Rules: anyCredential})
+	s := newShop(t, func(c *authapi.Config) { c.Limit.Policies = []policy.Policy{quota("paid", 1, "app")} },
+		route.Route{Name: "app", PathPrefix: "/", Rules: anyCredential}, route.Route{Name: "rep", PathPrefix: "/rep", Rules: anyCredential})
 	key := s.PutKey(nil)
 	s.API.Want(s.plain(t, "/", "a", "X-API-Key: "+key), http.StatusOK, "")
 	s.want(t, request{method: "GET", target: "/rep", key: key}, "200")

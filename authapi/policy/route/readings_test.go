@@ -9,6 +9,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/edge"
+	"sluice/authapi/policy/route"
 )
 
 // naive lists what applications may make of a path, by the means of the standard library.
@@ -55,7 +57,7 @@ func FuzzReadings(f *testing.F) {
 	}
 	cfg, _, _, _ := apitest.NewConfig(func(c *authapi.Config) {
 		c.Limit.Anonymous = apitest.Rule(1e12)
-		c.Routes = []authapi.Route{
+		c.Routes = []route.Route{
 			{PathPrefix: "/", Rules: anybody}, {PathPrefix: "/keys", Rules: guarded},
 			{PathPrefix: "/shop", Rules: anybody, StripPrefix: true, Upstream: "http://127.0.0.1:1"}, {PathPrefix: "/shop/keys", Rules: guarded},
 		}
@@ -72,7 +74,7 @@ func FuzzReadings(f *testing.F) {
 			prefixes = append(prefixes, "/shop") // the application gets the same path
 		}
 		for _, prefix := range prefixes {
-			if a := srv.CheckDescribed(&authapi.Description{Method: "GET", Host: "a", Path: prefix + path}); a.Status != 200 {
+			if a := srv.CheckDescribed(&edge.Description{Method: "GET", Host: "a", Path: prefix + path}); a.Status != 200 {
 				continue
 			}
 			for _, text := range naive(path) {
@@ -88,7 +90,7 @@ func FuzzReadings(f *testing.F) {
 func BenchmarkReadings(b *testing.B) {
 	cfg, _, _, _ := apitest.NewConfig(func(c *authapi.Config) {
 		c.Limit.Anonymous = apitest.Rule(1e12)
-		c.Routes = []authapi.Route{{PathPrefix: "/", Rules: anybody}, {PathPrefix: "/keys", Rules: guarded}}
+		c.Routes = []route.Route{{PathPrefix: "/", Rules: anybody}, {PathPrefix: "/keys", Rules: guarded}}
 	})
 	srv, err := authapi.New(cfg)
 	if err != nil {
@@ -99,7 +101,7 @@ func BenchmarkReadings(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				if a := srv.CheckDescribed(&authapi.Description{Method: "GET", Host: "a", Path: path}); a.Status != 200 {
+				if a := srv.CheckDescribed(&edge.Description{Method: "GET", Host: "a", Path: path}); a.Status != 200 {
 					b.Fatal(a.Status)
 				}
 			}

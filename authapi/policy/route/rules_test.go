@@ -10,6 +10,10 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/edge"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
+	"sluice/authapi/web"
 )
 
 // shop is an application behind the gateway and behind the check in all its dialects.
@@ -20,7 +24,7 @@ type shop struct {
 }
 
 // newShop has the routes for its upstream, whose URL is filled in.
-func newShop(t *testing.T, change func(*authapi.Config), routes ...authapi.Route) *shop {
+func newShop(t *testing.T, change func(*authapi.Config), routes ...route.Route) *shop {
 	t.Helper()
 	s := &shop{}
 	up := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -87,10 +91,10 @@ func (s *shop) ways(t *testing.T, r request) map[string]string {
 		"nginx":     send("GET /api/v1/auth/verify/nginx", "check", "X-Original-Method: "+r.method+"\r\nX-Original-Url: https://"+r.host+r.target+"\r\n"),
 		"envoy":     send(r.method+" /api/v1/auth/verify/envoy"+r.target, r.host, ""),
 	}
-	d := &authapi.Description{Method: r.method, Host: r.host, Path: r.target, Site: r.site}
+	d := &edge.Description{Method: r.method, Host: r.host, Path: r.target, Site: r.site}
 	for line := range strings.SplitSeq(strings.TrimSuffix(credential+r.headers, "\r\n"), "\r\n") {
-		if name, value, ok := strings.Cut(line, ": "); ok && authapi.DescribedHeader(strings.ToLower(name)) {
-			d.Headers = append(d.Headers, authapi.HeaderPair{Name: name, Value: value})
+		if name, value, ok := strings.Cut(line, ": "); ok && edge.DescribedHeader(strings.ToLower(name)) {
+			d.Headers = append(d.Headers, web.HeaderPair{Name: name, Value: value})
 		}
 	}
 	switch a := s.Server.CheckDescribed(d); a.Status {
@@ -122,19 +126,19 @@ func (s *shop) want(t *testing.T, r request, want ...string) {
 }
 
 var (
-	anybody = []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}}
-	guarded = []authapi.RouteRule{{Methods: []string{"*"}, Scopes: []string{"triggers:write"}}}
+	anybody = []route.RouteRule{{Methods: []string{"*"}, Anonymous: true}}
+	guarded = []route.RouteRule{{Methods: []string{"*"}, Scopes: []string{"triggers:write"}}}
 )
 
 // readOrWrite is the usual pair of rules.
-var readOrWrite = []authapi.RouteRule{
+var readOrWrite = []route.RouteRule{
 	{Methods: []string{"POST", "PUT", "PATCH", "DELETE"}, Scopes: []string{"triggers:write"}},
 	{Methods: []string{"*"}, Scopes: []string{"triggers:read"}},
 }
 
 func TestNeed_Methods(t *testing.T) {
 	t.Parallel()
-	s := newShop(t, nil, authapi.Route{PathPrefix: "/orders", Rules: readOrWrite})
+	s := newShop(t, nil, route.Route{PathPrefix: "/orders", Rules: readOrWrite})
 	reader, writer := s.PutKey(nil, "triggers:read"), s.PutKey(nil, "triggers:*")
 	s.want(t, request{method: "GET", target: "/orders", key: reader}, "200")
 	s.want(t, request{method: "POST", target: "/orders", key: reader}, "403 insufficient_scope")
@@ -157,7 +161,7 @@ func TestNeed_Methods(t *testing.T) {
 	s.want(t, request{method: "POST", target: "/orders", headers: "X-HTTP-Method-Override: GET\r\n", key: reader}, "403 insufficient_scope")
 
 	// Symfony reads it out of a POST's query, too.
-	public := newShop(t, nil, authapi.Route{PathPrefix: "/forms", Rules: []authapi.RouteRule{
+	public := newShop(t, nil, route.Route{PathPrefix: "/forms", Rules: []route.RouteRule{
 		{Methods: []string{"GET", "POST"}, Anonymous: true}, {Methods: []string{"DELETE"}, Scopes: []string{"triggers:write"}},
 	}})
 	for _, query := range []string{"a=1&%5Fmethod=delete", "_m%65thod=DELETE", "_METHOD=D%45LETE", "a=1;_method=DELETE", ".method=DELETE", "+_method=DELETE"} {
@@ -169,10 +173,10 @@ func TestNeed_Methods(t *testing.T) {
 
 func TestNeed_HeadMeetsBothRules(t *testing.T) {
 	t.Parallel()
-	get := authapi.RouteRule{Methods: []string{"GET"}, Scopes: []string{"triggers:read"}}
-	head := authapi.RouteRule{Methods: []string{"HEAD"}, Scopes: []string{"events:read"}}
-	s := newShop(t, nil, authapi.Route{Name: "after", PathPrefix: "/after", Rules: []authapi.RouteRule{get, head}},
-		authapi.Route{Name: "before", PathPrefix: "/before", Rules: []authapi.RouteRule{head, get}})
+	get := route.RouteRule{Methods: []string{"GET"}, Scopes: []string{"triggers:read"}}
+	head := route.RouteRule{Methods: []string{"HEAD"}, Scopes: []string{"events:read"}}
+	s := newShop(t, nil, route.Route{Name: "after", PathPrefix: "/after", Rules: []route.RouteRule{get, head}},
+		route.Route{Name: "before", PathPrefix: "/before", Rules: []route.RouteRule{head, get}})
 	for scopes, want := range map[string]map[string]int{
 		"triggers:read":             {"after": 403, "before": 403},
 		"events:read":               {"after": 403, "before": 200},
@@ -199,17 +203,17 @@ func TestNeed_HeadMeetsBothRules(t *testing.T) {
 func TestNeed_NoMethod(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
-		rules []authapi.RouteRule
+		rules []route.RouteRule
 		want  int
 	}{
 		"rules differ": {readOrWrite, 403},
 		"one rule":     {guarded, 200},
-		"alike": {[]authapi.RouteRule{
+		"alike": {[]route.RouteRule{
 			{Methods: []string{"GET"}, Scopes: []string{"triggers:read"}}, {Methods: []string{"*"}, Scopes: []string{"triggers:read"}},
 		}, 200},
-		"not all": {[]authapi.RouteRule{{Methods: []string{"GET"}, Anonymous: true}}, 403},
+		"not all": {[]route.RouteRule{{Methods: []string{"GET"}, Anonymous: true}}, 403},
 	} {
-		s := newShop(t, nil, authapi.Route{PathPrefix: "/orders", Rules: test.rules})
+		s := newShop(t, nil, route.Route{PathPrefix: "/orders", Rules: test.rules})
 		key := s.PutKey(nil, "*")
 		for way, a := range map[string]apitest.Answer{
 			"forwarded": s.Do("GET", "/api/v1/auth/verify", "", "X-API-Key", key, "X-Forwarded-Uri", "/orders"),
@@ -219,7 +223,7 @@ func TestNeed_NoMethod(t *testing.T) {
 				t.Errorf("%s, %s: %d, want %d; %s", name, way, a.Status, test.want, a.Body)
 			}
 		}
-		a := s.Server.CheckDescribed(&authapi.Description{Path: "/orders", Headers: []authapi.HeaderPair{{Name: "x-api-key", Value: key}}})
+		a := s.Server.CheckDescribed(&edge.Description{Path: "/orders", Headers: []web.HeaderPair{{Name: "x-api-key", Value: key}}})
 		if a.Status != test.want {
 			t.Errorf("%s, grpc: %d, want %d; %s", name, a.Status, test.want, a.Body)
 		}
@@ -229,8 +233,8 @@ func TestNeed_NoMethod(t *testing.T) {
 // TestNeed_OtherReadings has spellings of a guarded path that applications take for it, behind a route for everybody.
 func TestNeed_OtherReadings(t *testing.T) {
 	t.Parallel()
-	s := newShop(t, nil, authapi.Route{Name: "all", PathPrefix: "/", Rules: anybody},
-		authapi.Route{Name: "admin", PathPrefix: "/admin/caf%C3%A9", Rules: guarded}, authapi.Route{Name: "keys", PathPrefix: "/keys", Rules: guarded})
+	s := newShop(t, nil, route.Route{Name: "all", PathPrefix: "/", Rules: anybody},
+		route.Route{Name: "admin", PathPrefix: "/admin/caf%C3%A9", Rules: guarded}, route.Route{Name: "keys", PathPrefix: "/keys", Rules: guarded})
 	reader, writer := s.PutKey(nil, "triggers:read"), s.PutKey(nil, "triggers:write")
 	for _, target := range []string{"/", "/logo.png", "/keysx", "/keyring/x.json", "/a%20b/%E2%82%AC", "/x/keys", "/oidc%2Dgithub", "/group%2Fproject", "/x//y",
 		"/a;jsessionid=1", "/100%25", "/caf%E9", "/x/caf%E9.html", "/%7Eann", "/v1.2/x", "/a...b", "/.well-known/x", "/admin/cafe"} {
@@ -260,11 +264,11 @@ func TestNeed_OtherReadings(t *testing.T) {
 func TestNeed_FrontController(t *testing.T) {
 	t.Parallel()
 	s := newShop(t, func(c *authapi.Config) {
-		c.Limit.Policies = []authapi.Policy{{Name: "shop", By: []authapi.Dimension{"path:shop"}, Routes: []string{"shops"}, Rule: apitest.Rule(1)}}
+		c.Limit.Policies = []policy.Policy{{Name: "shop", By: []policy.Dimension{"path:shop"}, Routes: []string{"shops"}, Rule: apitest.Rule(1)}}
 	},
-		authapi.Route{PathPrefix: "/", Rules: anybody}, authapi.Route{PathPrefix: "/admin/users", Rules: guarded},
-		authapi.Route{PathPrefix: "/blog", Rules: guarded}, authapi.Route{PathPrefix: "/index.php/blog", Rules: anybody},
-		authapi.Route{Name: "shops", PathPrefix: "/shops/{shop}", Template: true, Rules: anybody})
+		route.Route{PathPrefix: "/", Rules: anybody}, route.Route{PathPrefix: "/admin/users", Rules: guarded},
+		route.Route{PathPrefix: "/blog", Rules: guarded}, route.Route{PathPrefix: "/index.php/blog", Rules: anybody},
+		route.Route{Name: "shops", PathPrefix: "/shops/{shop}", Template: true, Rules: anybody})
 	customer, staff := s.PutKey(nil), s.PutKey(nil, "triggers:write")
 	for _, target := range []string{"/index.php/admin/users", "/INDEX.php/Admin/users.json", "//index.php//admin/users/1", "/index%2Ephp/admin/users",
 		"/index.php;a/admin/users", "/index.php%2Fadmin/users", "/index.php;" + strings.Repeat("x", 600) + "/admin/users"} {
@@ -284,13 +288,13 @@ func TestNeed_FrontController(t *testing.T) {
 func TestNeed_FrontControllerBehindStrippedPrefix(t *testing.T) {
 	t.Parallel()
 	s := newShop(t, func(c *authapi.Config) {
-		c.Limit.Policies = []authapi.Policy{{Name: "stall", By: []authapi.Dimension{"path:stall"}, Routes: []string{"stalls"}, Rule: apitest.Rule(1)}}
+		c.Limit.Policies = []policy.Policy{{Name: "stall", By: []policy.Dimension{"path:stall"}, Routes: []string{"stalls"}, Rule: apitest.Rule(1)}}
 	},
-		authapi.Route{PathPrefix: "/shop", StripPrefix: true, Rules: anybody}, authapi.Route{PathPrefix: "/shop/admin", Rules: guarded},
-		authapi.Route{Name: "stalls", PathPrefix: "/shop/stalls/{stall}", Template: true, Rules: anybody},
-		authapi.Route{PathPrefix: "/t/{tenant}", Template: true, StripPrefix: true, Rules: anybody},
-		authapi.Route{PathPrefix: "/t/{tenant}/admin", Template: true, Rules: guarded},
-		authapi.Route{PathPrefix: "/whole", Rules: anybody}, authapi.Route{PathPrefix: "/whole/admin", Rules: guarded})
+		route.Route{PathPrefix: "/shop", StripPrefix: true, Rules: anybody}, route.Route{PathPrefix: "/shop/admin", Rules: guarded},
+		route.Route{Name: "stalls", PathPrefix: "/shop/stalls/{stall}", Template: true, Rules: anybody},
+		route.Route{PathPrefix: "/t/{tenant}", Template: true, StripPrefix: true, Rules: anybody},
+		route.Route{PathPrefix: "/t/{tenant}/admin", Template: true, Rules: guarded},
+		route.Route{PathPrefix: "/whole", Rules: anybody}, route.Route{PathPrefix: "/whole/admin", Rules: guarded})
 	customer, staff := s.PutKey(nil), s.PutKey(nil, "triggers:write")
 	for _, prefix := range []string{"/shop", "/%73hop", "/t/acme", "/t/a%2Fb", "/t/index.php"} {
 		for _, script := range []string{"/index.php/", "/INDEX.php/", "//index.php//", "/index%2Ephp/", "/index.php%2F", "/index.php;a/"} {
@@ -316,7 +320,7 @@ func TestNeed_FrontControllerBehindStrippedPrefix(t *testing.T) {
 
 func TestNeed_FrontControllerIsNoValueOfAName(t *testing.T) {
 	t.Parallel()
-	s := newShop(t, nil, authapi.Route{PathPrefix: "/", Rules: guarded}, authapi.Route{PathPrefix: "/{tenant}/docs", Template: true, Rules: anybody})
+	s := newShop(t, nil, route.Route{PathPrefix: "/", Rules: guarded}, route.Route{PathPrefix: "/{tenant}/docs", Template: true, Rules: anybody})
 	s.want(t, request{method: "GET", target: "/acme/docs/x"}, "200")
 	s.want(t, request{method: "GET", target: "/index.php/acme/docs/x", key: s.PutKey(nil, "triggers:write")}, "200")
 	for _, target := range []string{"/index.php/docs/x", "/Index.php/docs", "/index.php/docs/%78"} {
@@ -328,10 +332,10 @@ func TestNeed_FrontControllerIsNoValueOfAName(t *testing.T) {
 func TestNeed_OwnSpelling(t *testing.T) {
 	t.Parallel()
 	s := newShop(t, nil,
-		authapi.Route{PathPrefix: "/app", Rules: guarded}, authapi.Route{PathPrefix: "/app.js", Rules: anybody},
-		authapi.Route{PathPrefix: "/v1", Rules: guarded}, authapi.Route{PathPrefix: "/v1.1", Rules: anybody},
-		authapi.Route{PathPrefix: "/Shop", Rules: anybody, CaseSensitive: true}, authapi.Route{PathPrefix: "/shop", Rules: guarded},
-		authapi.Route{PathPrefix: "/Cart", Rules: anybody}, authapi.Route{PathPrefix: "/cart", Rules: guarded},
+		route.Route{PathPrefix: "/app", Rules: guarded}, route.Route{PathPrefix: "/app.js", Rules: anybody},
+		route.Route{PathPrefix: "/v1", Rules: guarded}, route.Route{PathPrefix: "/v1.1", Rules: anybody},
+		route.Route{PathPrefix: "/Shop", Rules: anybody, CaseSensitive: true}, route.Route{PathPrefix: "/shop", Rules: guarded},
+		route.Route{PathPrefix: "/Cart", Rules: anybody}, route.Route{PathPrefix: "/cart", Rules: guarded},
 	)
 	for target, want := range map[string][]string{
 		"/app.js": {"200"}, "/v1.1/x": {"200"}, "/Shop/7": {"200"}, "/shop/7": {"401 authentication_required"}, "/app": {"401 authentication_required"},
@@ -345,7 +349,7 @@ func TestNeed_OwnSpelling(t *testing.T) {
 // TestNeed_DefaultAllow has one guarded route; what no route covers may pass.
 func TestNeed_DefaultAllow(t *testing.T) {
 	t.Parallel()
-	s := newShop(t, func(c *authapi.Config) { c.RoutesDefaultAllow = true }, authapi.Route{PathPrefix: "/keys", Rules: guarded})
+	s := newShop(t, func(c *authapi.Config) { c.RoutesDefaultAllow = true }, route.Route{PathPrefix: "/keys", Rules: guarded})
 	key := s.PutKey(nil, "events:read")
 	for _, target := range []string{"/oidc%2Dgithub", "/group%2Fproject", "/x//y", "/a;jsessionid=1", "/100%25", "/caf%E9"} {
 		if got := s.ways(t, request{method: "GET", target: target, key: key}); got["forwarded"] != "200" || got["nginx"] != "200" || got["envoy"] != "200" || got["grpc"] != "200" {
@@ -365,8 +369,8 @@ func TestNeed_DefaultAllow(t *testing.T) {
 // TestNeed_OtherReadingLacksTheMethod sends a method that only the broader of two routes allows.
 func TestNeed_OtherReadingLacksTheMethod(t *testing.T) {
 	t.Parallel()
-	s := newShop(t, nil, authapi.Route{PathPrefix: "/", Rules: anybody},
-		authapi.Route{PathPrefix: "/keys", Rules: []authapi.RouteRule{{Methods: []string{"GET"}}}})
+	s := newShop(t, nil, route.Route{PathPrefix: "/", Rules: anybody},
+		route.Route{PathPrefix: "/keys", Rules: []route.RouteRule{{Methods: []string{"GET"}}}})
 	for _, key := range []string{"", s.PutKey(nil, "*")} {
 		s.want(t, request{method: "DELETE", target: "/keys.json", key: key}, "403 no_route")
 	}
@@ -374,8 +378,8 @@ func TestNeed_OtherReadingLacksTheMethod(t *testing.T) {
 
 func TestNeed_Hosts(t *testing.T) {
 	t.Parallel()
-	s := newShop(t, nil, authapi.Route{Host: "shop.example", PathPrefix: "/", Rules: guarded}, authapi.Route{PathPrefix: "/", Rules: anybody},
-		authapi.Route{Name: "www", Host: "www.example", PathPrefix: "/", Rules: anybody})
+	s := newShop(t, nil, route.Route{Host: "shop.example", PathPrefix: "/", Rules: guarded}, route.Route{PathPrefix: "/", Rules: anybody},
+		route.Route{Name: "www", Host: "www.example", PathPrefix: "/", Rules: anybody})
 	for _, host := range []string{"shop.example", "SHOP.example", "shop.example.", "shop.example:8443", "Shop.Example.:80"} {
 		s.want(t, request{method: "GET", host: host, target: "/cart", site: "shop.example"}, "401 authentication_required")
 	}
@@ -383,7 +387,7 @@ func TestNeed_Hosts(t *testing.T) {
 		s.want(t, request{method: "GET", host: host, target: "/cart", site: "www.example"}, "200")
 	}
 	key := s.PutKey(nil, "*")
-	open := newShop(t, nil, authapi.Route{PathPrefix: "/", Rules: anybody})
+	open := newShop(t, nil, route.Route{PathPrefix: "/", Rules: anybody})
 	for _, host := range []string{"", "shop.example, lb.internal", "lb.internal,shop.example", "shop.example lb", "shop.example:80:80", "shop..example", ".", "shop.example..",
 		"shop%2eexample", "user@shop.example", "shop.example/", "http://shop.example", "shop.example:http", "[::1", "sh\xc3\xb6p.example", "*"} {
 		for e, want := range map[*apitest.API]int{s.API: 403, open.API: 200} {
@@ -416,7 +420,7 @@ func TestNeed_Hosts(t *testing.T) {
 			t.Errorf("%s without a host: %d, want %d; %s", way, a.Status, want, a.Body)
 		}
 	}
-	if a := s.Server.CheckDescribed(&authapi.Description{Method: "GET", Path: "/cart"}); a.Status != 403 {
+	if a := s.Server.CheckDescribed(&edge.Description{Method: "GET", Path: "/cart"}); a.Status != 403 {
 		t.Errorf("grpc without a host: %d; %s", a.Status, a.Body)
 	}
 }
@@ -424,7 +428,7 @@ func TestNeed_Hosts(t *testing.T) {
 // TestNeed_HostsThatUpstreamsAreTold has a proxy in front that passes a client's X-Forwarded-Host on. Many applications go by it.
 func TestNeed_HostsThatUpstreamsAreTold(t *testing.T) {
 	t.Parallel()
-	s := newShop(t, nil, authapi.Route{Host: "shop.example", PathPrefix: "/", Rules: guarded}, authapi.Route{PathPrefix: "/", Rules: anybody})
+	s := newShop(t, nil, route.Route{Host: "shop.example", PathPrefix: "/", Rules: guarded}, route.Route{PathPrefix: "/", Rules: anybody})
 	for told, want := range map[string]int{"other.example": 200, "shop.example": 401, "SHOP.example:80": 401, "shop.example, lb.internal": 401, "cdn.example, lb.internal": 200,
 		"shop.example:1:2": 400, "a@shop.example": 400, "shop.example/": 400} {
 		if a := s.plain(t, "/cart", "other.example", "X-Forwarded-Host: "+told); a.Status != want {
@@ -437,9 +441,9 @@ func TestNeed_Preflight(t *testing.T) {
 	t.Parallel()
 	const asks = "Origin: https://app.example.com\r\nAccess-Control-Request-Method: POST\r\n"
 	s := newShop(t, func(c *authapi.Config) { c.Limit.Anonymous = apitest.Rule(0); c.Limit.Documents = apitest.Rule(1000) },
-		authapi.Route{PathPrefix: "/cart", Rules: guarded},
-		authapi.Route{PathPrefix: "/posts", Rules: []authapi.RouteRule{{Methods: []string{"POST"}}}},
-		authapi.Route{PathPrefix: "/strict", Rules: []authapi.RouteRule{{Methods: []string{"OPTIONS"}}, {Methods: []string{"*"}, Anonymous: true}}},
+		route.Route{PathPrefix: "/cart", Rules: guarded},
+		route.Route{PathPrefix: "/posts", Rules: []route.RouteRule{{Methods: []string{"POST"}}}},
+		route.Route{PathPrefix: "/strict", Rules: []route.RouteRule{{Methods: []string{"OPTIONS"}}, {Methods: []string{"*"}, Anonymous: true}}},
 	)
 	for _, target := range []string{"/cart", "/cart/7", "/posts", "/Cart/../x"} {
 		if strings.Contains(target, "..") {
@@ -473,8 +477,8 @@ func TestNeed_Preflight(t *testing.T) {
 func TestNeed_Policies(t *testing.T) {
 	t.Parallel()
 	s := newShop(t, func(c *authapi.Config) {
-		c.Limit.Policies = []authapi.Policy{{Name: "search", By: []authapi.Dimension{authapi.ByAddress}, Routes: []string{"search"}, Rule: apitest.Rule(0)}}
-	}, authapi.Route{Name: "all", PathPrefix: "/", Rules: anybody}, authapi.Route{Name: "search", PathPrefix: "/search", Rules: anybody})
+		c.Limit.Policies = []policy.Policy{{Name: "search", By: []policy.Dimension{policy.ByAddress}, Routes: []string{"search"}, Rule: apitest.Rule(0)}}
+	}, route.Route{Name: "all", PathPrefix: "/", Rules: anybody}, route.Route{Name: "search", PathPrefix: "/search", Rules: anybody})
 	s.want(t, request{method: "GET", target: "/searches"}, "200")
 	for _, target := range []string{"/search", "/Search", "//search", "/search.json", "/search;a", "/%73earch"} {
 		s.want(t, request{method: "GET", target: target}, "429 rate_limit_exceeded")
@@ -484,7 +488,7 @@ func TestNeed_Policies(t *testing.T) {
 // TestNeed_StripPrefix takes off what the client wrote for the prefix.
 func TestNeed_StripPrefix(t *testing.T) {
 	t.Parallel()
-	s := newShop(t, nil, authapi.Route{PathPrefix: "/caf%C3%A9/a", StripPrefix: true, Rules: anybody})
+	s := newShop(t, nil, route.Route{PathPrefix: "/caf%C3%A9/a", StripPrefix: true, Rules: anybody})
 	for target, want := range map[string]string{"/caf%C3%A9/a/b": "/b", "/%63af%c3%a9/%61/b%20c?x=%2f": "/b%20c?x=%2f", "/caf%C3%A9/a": "/", "/caf%C3%A9/a//b": "//b"} {
 		s.want(t, request{method: "GET", target: target}, "200")
 		if got := s.last.Load().RequestURI; got != want {
@@ -495,7 +499,7 @@ func TestNeed_StripPrefix(t *testing.T) {
 
 func TestAPIHosts(t *testing.T) {
 	t.Parallel()
-	s := newShop(t, func(c *authapi.Config) { c.APIHosts = []string{"auth.example"} }, authapi.Route{PathPrefix: "/", Rules: anybody})
+	s := newShop(t, func(c *authapi.Config) { c.APIHosts = []string{"auth.example"} }, route.Route{PathPrefix: "/", Rules: anybody})
 	for _, path := range []string{"/api/v1/organizations", "/api/v1/auth/me", "/api/v1/health", "/openapi.json", "/oauth2/introspect", "/.well-known/jwks.json", "/v1/GetRateLimits"} {
 		before := s.reached.Load()
 		if a := s.plain(t, path, "shop.example:80"); a.Status != 200 || s.reached.Load() != before+1 {
@@ -522,7 +526,7 @@ func TestAPIHosts(t *testing.T) {
 // route would take them.
 func TestOwnPaths_Escapes(t *testing.T) {
 	t.Parallel()
-	s := newShop(t, nil, authapi.Route{PathPrefix: "/", Rules: anybody})
+	s := newShop(t, nil, route.Route{PathPrefix: "/", Rules: anybody})
 	key := s.PutKey(nil, "*")
 	for _, target := range []string{"/api/v1/auth/%6De", "/%61%70%69/v1/%61uth/m%65"} {
 		s.API.Want(s.plain(t, target, "a", "X-API-Key: "+key), 200, "")

@@ -20,8 +20,8 @@ import (
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
-	"sluice/node"
 	"sluice/node/backupfile"
+	"sluice/node/config"
 )
 
 // unpackDebug returns the files of an archive, with the profiles decompressed.
@@ -96,7 +96,7 @@ func TestDebug_AllNodesAndNoSecrets_Long(t *testing.T) {
 		"OTHER_PASSWORD=" + plant("environment"),
 	}})
 	operators, third := "http://"+harness.NodeSetting(t, c, 1, "admin"), filepath.Join(c.Dir, "node3.toml")
-	own, err := node.LoadConfig(third, nil)
+	own, err := config.Load(third, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,7 +12,7 @@ import (
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/adminapi"
 )
 
 // limits runs `sluice limits` against a node, counted from 1, and wants it to succeed.
@@ -29,9 +29,9 @@ func limits(t *testing.T, c *harness.Cluster, at int, args ...string) string {
 }
 
 // explained is one policy of `sluice limits explain --output json`.
-func explained(t *testing.T, c *harness.Cluster, at int, subject, policy string) node.PolicyExplained {
+func explained(t *testing.T, c *harness.Cluster, at int, subject, policy string) adminapi.PolicyExplained {
 	t.Helper()
-	var out node.LimitsExplained
+	var out adminapi.LimitsExplained
 	if err := json.Unmarshal([]byte(limits(t, c, at, "explain", subject, "--output", "json")), &out); err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func explained(t *testing.T, c *harness.Cluster, at int, subject, policy string)
 		}
 	}
 	t.Fatalf("no policy %s in %+v", policy, out)
-	return node.PolicyExplained{}
+	return adminapi.PolicyExplained{}
 }
 
 // pass sends count requests round the nodes and says how many each let through.
@@ -91,7 +91,7 @@ func TestLimits_ExplainAndReset_Long(t *testing.T) {
 		t.Fatalf("%d of %d passed", all, limit)
 	}
 	p := explained(t, c, 2, key.ID, "api_key")
-	var used, share node.Units
+	var used, share adminapi.Units
 	for _, n := range p.Nodes {
 		used, share = used+n.Used, share+n.Share
 		if n.LastRefusal == nil {

@@ -21,6 +21,8 @@ import (
 	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 	"sluice/node"
+	"sluice/node/config"
+	"sluice/node/issuers"
 	"sluice/node/nodetest"
 )
 
@@ -127,15 +129,15 @@ func TestIssuers_Long(t *testing.T) {
 	wrong["opaque, unknown"], wrong["opaque, for others"] = "op_unknown", okta.Opaque(issuertest.M{"aud": "web"})
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { json.NewEncoder(w).Encode(r.Header) }))
 	t.Cleanup(upstream.Close)
-	own := node.IssuerConfig{Issuer: okta.Name, Audience: []string{issuertest.Audience}}
+	own := issuers.Entry{Issuer: okta.Name, Audience: []string{issuertest.Audience}}
 	in := &own.Introspection
 	in.URL, in.ClientID, in.ClientSecretFile = okta.IntrospectionURL, issuertest.ClientID, filepath.Join(t.TempDir(), "secret")
 	if err := os.WriteFile(in.ClientSecretFile, []byte(issuertest.ClientSecret), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	c := &issuersCluster{t: t, authz: map[*node.Node]authv3.AuthorizationClient{}}
-	c.Cluster = nodetest.Start(t, 3, nodetest.WithConfig(func(_ int, cfg *node.Config) {
-		cfg.Admin.Listen, cfg.GRPC.Listen, cfg.Auth.Issuers, cfg.Limits.Anonymous.Limit = "127.0.0.1:0", "127.0.0.1:0", []node.IssuerConfig{own}, 1e6
+	c.Cluster = nodetest.Start(t, 3, nodetest.WithConfig(func(_ int, cfg *config.Config) {
+		cfg.Admin.Listen, cfg.GRPC.Listen, cfg.Auth.Issuers, cfg.Limits.Anonymous.Limit = "127.0.0.1:0", "127.0.0.1:0", []issuers.Entry{own}, 1e6
 	}))
 	c.command(auth0.Token(nil), 1, "is not configured", "token", "check", "-")
 

@@ -24,15 +24,17 @@ import (
 	"time"
 
 	commonv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
-	"github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
+	ratelimitv3 "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
 	"sluice/cmd/sluice/sluicetest"
 	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/config"
+	"sluice/node/config/routes"
 	"sluice/node/nodetest"
+	"sluice/node/tomlfile"
 	"sluice/node/tracing/tracingtest"
 )
 
@@ -140,16 +142,16 @@ func TestPrometheus_Long(t *testing.T) {
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}") }))
 	t.Cleanup(upstream.Close)
 	collector := tracingtest.Start(t)
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		cfg.Admin.Listen, cfg.GRPC.Listen = "127.0.0.1:0", "127.0.0.1:0"
 		cfg.TrustedProxies = []string{"127.0.0.0/8"}
 		cfg.Tracing.Endpoint, cfg.Tracing.SampleOneIn = collector.URL, 2
 		cfg.Backup.Dir = t.TempDir()
-		second := node.Duration(time.Second)
-		cfg.Routes = []node.RouteConfig{{
+		second := tomlfile.Duration(time.Second)
+		cfg.Routes = []routes.Entry{{
 			Name: "orders", Path: "/orders", Upstream: upstream.URL, ConnectTimeout: second, Timeout: second, IdleTimeout: second, EjectTime: second,
 			WebSocketIdle: second, MaxBodyBytes: 1 << 10, MaxRequests: 10, MaxFails: 1, MaxWebSockets: 1,
-			Rules: []node.RouteRuleConfig{{Methods: []string{"*"}, Anonymous: true, Cost: 1}},
+			Rules: []routes.Rule{{Methods: []string{"*"}, Anonymous: true, Cost: 1}},
 		}}
 	}))
 	var targets []string

@@ -13,13 +13,13 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/node"
+	"sluice/node/secret"
 )
 
 // lonely is the configuration of a node that listens and waits for others for ever.
 func lonely(dir string) string {
 	return fmt.Sprintf("data_dir = %q\njoin = [\"127.0.0.1:1\"]\nhttp.listen = \"127.0.0.1:0\"\npeer.listen = \"127.0.0.1:0\"\npeer.advertise = \"127.0.0.1:1\"\ngossip.listen = \"127.0.0.1:0\"\n"+
-		"gossip.advertise = \"127.0.0.1:1\"\nadmin.listen = \"\"\nsecrets.cluster = %q\nsecrets.key = %q\n", filepath.Join(dir, "data"), node.NewSecret(), node.NewSecret())
+		"gossip.advertise = \"127.0.0.1:1\"\nadmin.listen = \"\"\nsecrets.cluster = %q\nsecrets.key = %q\n", filepath.Join(dir, "data"), secret.New(), secret.New())
 }
 
 // reading starts a node whose configuration is a pipe, and returns once the node waits for the text. say ends that.

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/netip"
 
-	"sluice/authapi"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 	"sluice/node/logging"
@@ -44,7 +43,7 @@ func (v *Checker) networks(key string, list []string, isChild bool) {
 	}
 }
 
-func (r *Entry) translateAccess(to *authapi.Route) {
+func (r *Entry) translateAccess(to *route.Route) {
 	to.ForwardToken = r.ForwardToken
 	if r.AllowedNetworks == nil {
 		return

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"sluice/authapi"
 	"sluice/authapi/issuer"
+	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 	"sluice/node/config/netname"
@@ -60,7 +60,7 @@ func (v *Checker) Check() {
 		}
 		v.route(i)
 		r := &v.Routes[i]
-		if authapi.RoutePathProblem(r.Path) != "" {
+		if route.RoutePathProblem(r.Path) != "" {
 			continue
 		}
 		if j, taken := places[r.place()]; taken {
@@ -175,7 +175,7 @@ func (v *Checker) upstreams(key string, r *Entry) {
 func (v *Checker) route(i int) {
 	r := v.Routes[i]
 	key := Key(i)
-	problem, template := authapi.RoutePathProblem(r.Path), route.TemplateProblem(r.Path, true)
+	problem, template := route.RoutePathProblem(r.Path), route.TemplateProblem(r.Path, true)
 	switch {
 	case r.Path == "":
 		v.Fail(key+".path", "is missing")
@@ -263,7 +263,7 @@ func (v *Checker) routeRule(key string, rule Rule, taken map[string]string) {
 			v.Fail(at, "%s is not in scopes.resources%s", logging.Quote(resource), tomlfile.Suggest(resource, v.Resources))
 		}
 	}
-	v.Words(key+".plans", rule.Plans, append(slices.Clone(v.Plans), authapi.PlanNone))
+	v.Words(key+".plans", rule.Plans, append(slices.Clone(v.Plans), policy.PlanNone))
 	if rule.Anonymous && len(rule.Plans) > 0 {
 		v.Fail(key+".plans", "has no effect while %s is true, because callers can leave out their credential: remove one of the two", v.Also(key+".anonymous"))
 	}

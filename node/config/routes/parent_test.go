@@ -61,12 +61,12 @@ func TestParent_TakesWhatIsOmitted(t *testing.T) {
 	export.Name, export.PathPrefix, export.Parent, export.Bypasses = "export", "/admin/export", "admin", nil
 	export.Inherited = route.Inherited{Rules: true, AnonymousLimit: true, StripPrefix: true}
 	export.Timeout, export.IdleTimeout, export.WebSocket = 5*time.Minute, 5*time.Minute, false
-	export.CORS = &authapi.RouteCORS{CORSConfig: export.CORS.CORSConfig, Headers: []string{}, Expose: []string{}}
+	export.CORS = &route.RouteCORS{CORSConfig: export.CORS.CORSConfig, Headers: []string{}, Expose: []string{}}
 	export.CORS.Origins = []string{"https://b.example"}
 	deep := export
 	deep.Name, deep.PathPrefix, deep.Parent = "deep", "/admin/export/deep", "export"
 	deep.Upstream, deep.Upstreams, deep.Credentials = "http://c", []string{}, []string{}
-	if diff := cmp.Diff([]authapi.Route{deep, list[1], export}, list); diff != "" {
+	if diff := cmp.Diff([]route.Route{deep, list[1], export}, list); diff != "" {
 		t.Errorf("the routes differ (-want +got):\n%s", diff)
 	}
 	if live.Level() != state.Level12 {

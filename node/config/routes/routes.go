@@ -12,8 +12,9 @@ import (
 	"slices"
 	"time"
 
-	"sluice/authapi"
+	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/web"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 )
@@ -109,7 +110,7 @@ type Rule struct {
 // AdmitsStrangers reports whether a new account is enough to pass. A rule that admits anonymous requests is open on purpose.
 // lacks reports whether such an account lacks a scope.
 func (r Rule) AdmitsStrangers(lacks func(scope string) bool) bool {
-	return !r.Anonymous && r.admitsOwn() && (len(r.Plans) == 0 || slices.Contains(r.Plans, authapi.PlanNone)) && !slices.ContainsFunc(r.Scopes, lacks)
+	return !r.Anonymous && r.admitsOwn() && (len(r.Plans) == 0 || slices.Contains(r.Plans, policy.PlanNone)) && !slices.ContainsFunc(r.Scopes, lacks)
 }
 
 // Writes reports whether the rule covers a method that changes something.
@@ -119,15 +120,15 @@ func (r Rule) Writes() bool {
 
 // Defaults of an entry.
 const (
-	defaultConnectTimeout = tomlfile.Duration(authapi.DefaultRouteConnectTimeout)
-	defaultTimeout        = tomlfile.Duration(authapi.DefaultRouteTimeout)
-	defaultMaxBodyBytes   = authapi.DefaultRouteMaxBody
-	defaultMaxRequests    = authapi.DefaultRouteMaxRequests
-	defaultRetries        = authapi.DefaultRouteRetries
-	defaultMaxFails       = authapi.DefaultRouteMaxFails
-	defaultEjectTime      = tomlfile.Duration(authapi.DefaultRouteEjectTime)
-	defaultWebSocketIdle  = tomlfile.Duration(authapi.DefaultRouteWebSocketIdle)
-	defaultMaxWebSockets  = authapi.DefaultRouteMaxWebSockets
+	defaultConnectTimeout = tomlfile.Duration(route.DefaultRouteConnectTimeout)
+	defaultTimeout        = tomlfile.Duration(route.DefaultRouteTimeout)
+	defaultMaxBodyBytes   = route.DefaultRouteMaxBody
+	defaultMaxRequests    = route.DefaultRouteMaxRequests
+	defaultRetries        = route.DefaultRouteRetries
+	defaultMaxFails       = route.DefaultRouteMaxFails
+	defaultEjectTime      = tomlfile.Duration(route.DefaultRouteEjectTime)
+	defaultWebSocketIdle  = tomlfile.Duration(route.DefaultRouteWebSocketIdle)
+	defaultMaxWebSockets  = route.DefaultRouteMaxWebSockets
 	defaultCost           = 1
 )
 
@@ -165,7 +166,7 @@ func (r *Entry) Fill(key string, origins *tomlfile.Origins) {
 	fill(&r.EjectTime, defaultEjectTime)
 	fill(&r.WebSocketIdle, defaultWebSocketIdle)
 	fill(&r.MaxWebSockets, defaultMaxWebSockets)
-	fill(&r.CORS.MaxAge, tomlfile.Duration(authapi.DefaultCORSMaxAge))
+	fill(&r.CORS.MaxAge, tomlfile.Duration(web.DefaultCORSMaxAge))
 	r.fillName()
 	if at := key + ".anonymous_limit"; (r.AnonymousLimit.Limit != 0 || origins.Named(at+".limit")) && !origins.Named(at+".window") {
 		fill(&r.AnonymousLimit.Window, tomlfile.Duration(time.Minute))
@@ -203,10 +204,10 @@ func (r *Entry) Fill(key string, origins *tomlfile.Origins) {
 }
 
 // API translates the routes for package authapi without reading their files.
-func API(list []Entry) []authapi.Route {
-	routes := make([]authapi.Route, 0, len(list))
+func API(list []Entry) []route.Route {
+	routes := make([]route.Route, 0, len(list))
 	for _, r := range list {
-		route := authapi.Route{
+		entry := route.Route{
 			Name: r.Name, Host: r.Host, PathPrefix: r.Path, CaseSensitive: r.CaseSensitive, Upstream: r.Upstream, Upstreams: slices.Clone(r.Upstreams), StripPrefix: r.StripPrefix,
 			Credentials: slices.Clone(r.Credentials), NoCredentials: r.readsNoCredential(), Cookies: r.Cookies, PreserveHost: r.PreserveHost, Sticky: r.Sticky,
 			ConnectTimeout: time.Duration(r.ConnectTimeout), Timeout: time.Duration(r.Timeout), IdleTimeout: time.Duration(r.IdleTimeout),
@@ -221,31 +222,31 @@ func API(list []Entry) []authapi.Route {
 			IncludeUsageByPath: r.asksByPath(),
 		}
 		if r.ForwardPreflights != nil {
-			route.ForwardPreflights = new(*r.ForwardPreflights)
+			entry.ForwardPreflights = new(*r.ForwardPreflights)
 		}
 		if r.Retries == 0 {
-			route.Retries = -1
+			entry.Retries = -1
 		}
-		r.translateAccess(&route)
+		r.translateAccess(&entry)
 		if len(r.CORS.Origins) > 0 {
-			route.CORS = &authapi.RouteCORS{
-				CORSConfig: authapi.CORSConfig{Origins: slices.Clone(r.CORS.Origins), MaxAge: time.Duration(r.CORS.MaxAge)},
+			entry.CORS = &route.RouteCORS{
+				CORSConfig: web.CORSConfig{Origins: slices.Clone(r.CORS.Origins), MaxAge: time.Duration(r.CORS.MaxAge)},
 				Headers:    slices.Clone(r.CORS.Headers), Expose: slices.Clone(r.CORS.Expose), Credentials: r.CORS.Credentials,
 			}
 		}
 		for _, rule := range r.Rules {
-			route.Rules = append(route.Rules, authapi.RouteRule{
+			entry.Rules = append(entry.Rules, route.RouteRule{
 				Methods: slices.Clone(rule.Methods), Scopes: slices.Clone(rule.Scopes), Anonymous: rule.Anonymous, Cost: rule.Cost, Free: rule.Cost == 0,
 				Plans: append([]string(nil), rule.Plans...), Environments: append([]string(nil), rule.Environments...), Require: rule.RequireTables(),
 			})
 		}
-		routes = append(routes, route)
+		routes = append(routes, entry)
 	}
 	return routes
 }
 
 // Load is API with the headers and the authorities that are in files.
-func Load(list []Entry) ([]authapi.Route, error) {
+func Load(list []Entry) ([]route.Route, error) {
 	routes := API(list)
 	for i, r := range list {
 		var err error

@@ -13,7 +13,9 @@ import (
 	"time"
 	"unicode"
 
-	"sluice/authapi"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
+	"sluice/authapi/web"
 	"sluice/node/config"
 	"sluice/node/config/routes"
 	"sluice/node/internal/finding"
@@ -112,21 +114,21 @@ rules = [{ methods = ["*"], anonymous = true }]
 		t.Errorf("the authority does not vouch: %v", err)
 	}
 	got[0].UpstreamCA = nil
-	want := []authapi.Route{{
+	want := []route.Route{{
 		Name: "all", PathPrefix: "/all", Upstreams: []string{"https://a:1/v1", "https://b"}, StripPrefix: true,
 		Credentials: []string{"x-api-key"}, PreserveHost: true, Sticky: true, IncludeUsageByPath: true,
 		ConnectTimeout: time.Second, Timeout: 2 * time.Second, IdleTimeout: 3 * time.Second, MaxBodyBytes: 4, MaxAnswerBytes: 5, MaxRequests: 6,
 		Retries: -1, MaxFails: 7, EjectTime: 8 * time.Second, WebSocket: true, WebSocketIdleTimeout: 9 * time.Second, MaxWebSockets: 10,
-		CORS: &authapi.RouteCORS{
-			CORSConfig: authapi.CORSConfig{Origins: []string{"https://app.example"}, MaxAge: 11 * time.Second},
+		CORS: &route.RouteCORS{
+			CORSConfig: web.CORSConfig{Origins: []string{"https://app.example"}, MaxAge: 11 * time.Second},
 			Headers:    []string{"X-A"}, Expose: []string{"X-B"}, Credentials: true,
 		},
-		Rules: []authapi.RouteRule{{Methods: []string{"GET"}, Scopes: []string{}, Cost: 1}},
+		Rules: []route.RouteRule{{Methods: []string{"GET"}, Scopes: []string{}, Cost: 1}},
 	}, {
 		Name: "none", PathPrefix: "/none", Upstream: "http://a", Upstreams: []string{}, Credentials: []string{}, IncludeUsageByPath: true,
 		ConnectTimeout: 5 * time.Second, Timeout: 2 * time.Second, IdleTimeout: 2 * time.Second, MaxBodyBytes: 1 << 20, MaxRequests: 1024,
 		Retries: 2, MaxFails: 3, EjectTime: 10 * time.Second, WebSocketIdleTimeout: 5 * time.Minute, MaxWebSockets: 1000,
-		Rules: []authapi.RouteRule{{Methods: []string{"*"}, Scopes: []string{}, Anonymous: true, Cost: 1}},
+		Rules: []route.RouteRule{{Methods: []string{"*"}, Scopes: []string{}, Anonymous: true, Cost: 1}},
 	}}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got\n%+v\nwant\n%+v", got, want)
@@ -195,7 +197,7 @@ func TestRoutes_Paths(t *testing.T) {
 // TestRoutes_PathsThatPassAreTaken holds the check of a configuration against what the API makes of it: what passes starts.
 func TestRoutes_PathsThatPassAreTaken(t *testing.T) {
 	t.Parallel()
-	limits := authapi.DefaultLimits()
+	limits := policy.DefaultLimits()
 	passed := 0
 	try := func(text string) {
 		t.Helper()
@@ -206,7 +208,7 @@ func TestRoutes_PathsThatPassAreTaken(t *testing.T) {
 					continue
 				}
 				passed++
-				if err := authapi.CheckPolicies(limits, routes.API(list)); err != nil {
+				if err := policy.CheckPolicies(limits, routes.API(list)); err != nil {
 					t.Errorf("the check takes %q, and the API does not: %v", path, err)
 				}
 			}

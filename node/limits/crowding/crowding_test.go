@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/authapi"
 	"sluice/authapi/explain"
+	"sluice/authapi/operator"
 	"sluice/limiter/longtest"
 	"sluice/node/adminapi"
 	"sluice/node/nodetest"
@@ -222,7 +222,7 @@ func TestFree_SubjectsAndSilentNodes(t *testing.T) {
 			}
 		}
 	}
-	var events authapi.AuditPage
+	var events operator.AuditPage
 	nodetest.AdminCall(t, leader, "/v1/audit?event=limit.freed&organization_id="+eve.Org, nil, &events)
 	if len(events.Data) != 4 || events.Data[0].Detail["missing_nodes"] != downID {
 		t.Errorf("the audit log has %+v", events.Data)

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"sluice/authapi"
+	"sluice/authapi/operator"
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
 	"sluice/node/datadir"
@@ -29,7 +29,7 @@ const (
 
 // RemoveNode asks a node to leave and waits until it has. A node that does not answer is removed without a hand-over. With
 // in.Force, so is a node that fails to leave. A node that finishes its answers has not failed, and would lose their charges.
-func (d *Departure) RemoveNode(ctx context.Context, by authapi.Operator, in adminapi.RemoveNode) (adminapi.RemovedNode, error) {
+func (d *Departure) RemoveNode(ctx context.Context, by operator.Operator, in adminapi.RemoveNode) (adminapi.RemovedNode, error) {
 	if in.Node == "" {
 		return adminapi.RemovedNode{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "node is missing")
 	}
@@ -63,7 +63,7 @@ func (d *Departure) RemoveNode(ctx context.Context, by authapi.Operator, in admi
 }
 
 // haveLeave tells a node to leave and waits until it has.
-func (d *Departure) haveLeave(ctx context.Context, by authapi.Operator, id string, force bool) error {
+func (d *Departure) haveLeave(ctx context.Context, by operator.Operator, id string, force bool) error {
 	req := leaveRequest{By: d.membership.AskedBy(by), Force: force}
 	late := fmt.Errorf("the node has not left after %s; it keeps trying", removeTimeout)
 	ctx, cancel := context.WithTimeoutCause(ctx, removeTimeout, late)

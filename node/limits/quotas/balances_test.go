@@ -6,7 +6,7 @@ import (
 
 	"sluice/authapi/prepaid"
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 )
 
@@ -49,10 +49,10 @@ func TestBalances_OnThreeNodes_Long(t *testing.T) {
 	t.Parallel()
 	type object = map[string]any
 	const verify = "/api/v1/auth/verify"
-	credits := func(i int, cfg *node.Config) {
+	credits := func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		cfg.Limits.Allowance, cfg.Limits.APIKey.Limit = 0.1, 1_000_000
-		cfg.Limits.Policies = []node.PolicyConfig{{Name: "credits", By: []string{"owner"}, RuleConfig: node.RuleConfig{Algorithm: "balance"}, LowAt: 20}}
+		cfg.Limits.Policies = []config.PolicyConfig{{Name: "credits", By: []string{"owner"}, RuleConfig: config.RuleConfig{Algorithm: "balance"}, LowAt: 20}}
 	}
 	s := &seller{t: t, keys: map[string]string{}, Cluster: nodetest.Start(t, 3, nodetest.WithConfig(credits))}
 	s.ada = nodetest.SignUp(t, s.Members[0], "ada")
@@ -95,7 +95,7 @@ func TestBalances_OnThreeNodes_Long(t *testing.T) {
 	s.restore(backup) // a cluster keeps its own later spending
 	s.wantFigures(id, "1000 = 1000 spent + 0 held + 0 in doubt + 0, true")
 
-	s.Cluster = nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	s.Cluster = nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		credits(i, cfg)
 		cfg.Secrets.PreviousKey = s.Members[0].Config.Secrets.Key
 	}))
@@ -111,9 +111,9 @@ func TestHold_ExpiresOnANodeThatHasJustStarted_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	type object = map[string]any
-	s := &seller{t: t, Cluster: nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	s := &seller{t: t, Cluster: nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
-		cfg.Limits.Policies = []node.PolicyConfig{{Name: "credits", By: []string{"owner"}, RuleConfig: node.RuleConfig{Algorithm: "balance"}}}
+		cfg.Limits.Policies = []config.PolicyConfig{{Name: "credits", By: []string{"owner"}, RuleConfig: config.RuleConfig{Algorithm: "balance"}}}
 	}))}
 	s.ada = nodetest.SignUp(t, s.Members[0], "ada")
 	nodetest.Exchange(t, "POST", nodetest.AdminURL(s.Members[0])+"/organizations/"+s.ada.Org+"/seller", "", object{"seller": true}, nil, 200)

@@ -7,8 +7,9 @@ import (
 	"time"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
+	"sluice/node/tomlfile"
 )
 
 // One node serves alone, restarts, and serves on into the next month. The other two return before it does.
@@ -25,11 +26,11 @@ func TestPeriods_ServedWithoutALeader_Long(t *testing.T) {
 		}
 	}
 	setClocks(midnight.Add(-5 * time.Minute))
-	s := &seller{t: t, keys: map[string]string{}, Cluster: nodetest.Start(t, 3, withClocks, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	s := &seller{t: t, keys: map[string]string{}, Cluster: nodetest.Start(t, 3, withClocks, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		nodetest.Admin(i, cfg)
-		month := node.RuleConfig{Limit: 30, Window: node.WindowMonth, Algorithm: "fixed_window"}
-		cfg.Limits.Policies = []node.PolicyConfig{{Name: "month", By: []string{"owner"}, RuleConfig: month}}
+		month := config.RuleConfig{Limit: 30, Window: tomlfile.Month, Algorithm: "fixed_window"}
+		cfg.Limits.Policies = []config.PolicyConfig{{Name: "month", By: []string{"owner"}, RuleConfig: month}}
 		cfg.OnFailure, cfg.Limits.APIKey.Limit = "serve", 1_000_000
 		cfg.ApplyOnFailure()
 	}))}

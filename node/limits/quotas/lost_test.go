@@ -9,8 +9,8 @@ import (
 	"sluice/authapi/prepaid"
 	"sluice/limiter/longtest"
 	"sluice/limiter/quota"
-	"sluice/node"
 	"sluice/node/adminapi"
+	"sluice/node/config"
 	"sluice/node/limits/quotas"
 	"sluice/node/nodetest"
 	"sluice/raftfsm/fsmtest"
@@ -68,9 +68,9 @@ func TestBalances_ARemovalNamesTheLoss_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	type object = map[string]any
-	s := &seller{t: t, keys: map[string]string{}, Cluster: nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	s := &seller{t: t, keys: map[string]string{}, Cluster: nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
-		cfg.Limits.Policies = []node.PolicyConfig{{Name: "credits", By: []string{"owner"}, RuleConfig: node.RuleConfig{Algorithm: "balance"}}}
+		cfg.Limits.Policies = []config.PolicyConfig{{Name: "credits", By: []string{"owner"}, RuleConfig: config.RuleConfig{Algorithm: "balance"}}}
 	}))}
 	s.ada = nodetest.SignUp(t, s.Members[0], "ada")
 	nodetest.Exchange(t, "POST", nodetest.AdminURL(s.Members[0])+"/organizations/"+s.ada.Org+"/seller", "", object{"seller": true}, nil, 200)

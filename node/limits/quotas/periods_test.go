@@ -17,10 +17,11 @@ import (
 	"sluice/limiter"
 	"sluice/limiter/longtest"
 	"sluice/limiter/quota"
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/config/routes"
 	"sluice/node/limits/quotas"
 	"sluice/node/nodetest"
+	"sluice/node/tomlfile"
 	"sluice/raftfsm/fsmtest"
 	"sluice/raftfsm/state"
 )
@@ -164,13 +165,13 @@ func TestPeriods_OnThreeNodes_Long(t *testing.T) {
 		}
 	}
 	setClocks(midnight.Add(-2 * time.Minute))
-	s := &seller{t: t, keys: map[string]string{}, Cluster: nodetest.Start(t, 3, withClocks, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	s := &seller{t: t, keys: map[string]string{}, Cluster: nodetest.Start(t, 3, withClocks, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		nodetest.Admin(i, cfg)
-		month := node.RuleConfig{Limit: 1000, Window: node.WindowMonth, Algorithm: "fixed_window"}
+		month := config.RuleConfig{Limit: 1000, Window: tomlfile.Month, Algorithm: "fixed_window"}
 		cfg.Limits.Allowance, cfg.Limits.APIKey.Limit = 0.1, 1_000_000
-		cfg.Limits.Policies = []node.PolicyConfig{{Name: "month", By: []string{"owner"}, RuleConfig: month, Refund: []string{"5xx"}, NotifyAt: []int64{80, 100}}}
-		const long = node.Duration(time.Minute)
+		cfg.Limits.Policies = []config.PolicyConfig{{Name: "month", By: []string{"owner"}, RuleConfig: month, Refund: []string{"5xx"}, NotifyAt: []int64{80, 100}}}
+		const long = tomlfile.Duration(time.Minute)
 		cfg.Routes = []routes.Entry{{
 			Name: "sold", Path: "/sold", Upstream: upstream.URL, ConnectTimeout: long, Timeout: long, IdleTimeout: long, EjectTime: long, WebSocketIdle: long,
 			MaxBodyBytes: 1 << 10, MaxRequests: 10, MaxFails: 1, MaxWebSockets: 1, Rules: []routes.Rule{{Methods: []string{"GET"}, Cost: 100}},

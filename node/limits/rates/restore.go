@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"sluice/authapi"
+	"sluice/authapi/operator"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/limiter"
@@ -61,7 +61,7 @@ func (a *Account) pending() bool {
 
 // Restore says by how much limits can be exceeded if the lost shares are given back. With in.Confirm, it gives them back. It
 // restores only the losses that its answer describes: if another loss has reached the log meanwhile, the call is refused.
-func (s *Service) Restore(ctx context.Context, by authapi.Operator, in adminapi.LimitsRestore) (adminapi.LimitsRestored, error) {
+func (s *Service) Restore(ctx context.Context, by operator.Operator, in adminapi.LimitsRestore) (adminapi.LimitsRestored, error) {
 	if err := s.c.Replica.UpToDate(ctx); err != nil {
 		return adminapi.LimitsRestored{}, err
 	}
@@ -171,7 +171,7 @@ func (a *Account) Exceeded() (warnings []string) {
 }
 
 // remove takes dead members out of the cluster, and waits briefly until their shares have heirs. Only an heir reports a loss.
-func (s *Service) remove(ctx context.Context, by authapi.Operator, dead []string) error {
+func (s *Service) remove(ctx context.Context, by operator.Operator, dead []string) error {
 	ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout+heirsTimeout)
 	defer cancel()
 	for i, id := range dead {

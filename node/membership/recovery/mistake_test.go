@@ -12,15 +12,18 @@ import (
 
 	"sluice/limiter/longtest"
 	"sluice/node"
+	"sluice/node/adminapi"
+	"sluice/node/config"
+	"sluice/node/membership/recovery"
 	"sluice/node/nodetest"
 )
 
 // wantRefusal checks that both the preview and the recovery are refused because of a leader, and change nothing.
-func wantRefusal(t *testing.T, what string, cfg node.Config) {
+func wantRefusal(t *testing.T, what string, cfg config.Config) {
 	t.Helper()
 	before := nodetest.Files(t, cfg.DataDir, nil)
 	for _, apply := range []bool{false, true} {
-		_, err := node.Recover(cfg, node.RecoverOptions{Apply: apply, Logger: slog.New(slog.DiscardHandler)})
+		_, err := recovery.Recover(t.Context(), cfg, recovery.Options{Apply: apply, Logger: slog.New(slog.DiscardHandler)})
 		if err == nil || !strings.Contains(err.Error(), "has a leader") {
 			t.Fatalf("%s, with Apply %t: got %v, want a refusal that names a leader", what, apply, err)
 		}
@@ -194,8 +197,8 @@ func TestRecover_ByMistake_BothServe_Long(t *testing.T) {
 	if err := os.Rename(wrong.Dir, wrong.Dir+".old"); err != nil {
 		t.Fatal(err)
 	}
-	var removed node.RemovedNode
-	if err := nodetest.AdminPost(c.Members[1], "/v1/cluster/remove", node.RemoveNode{Node: "node1"}, &removed); err != nil {
+	var removed adminapi.RemovedNode
+	if err := nodetest.AdminPost(c.Members[1], "/v1/cluster/remove", adminapi.RemoveNode{Node: "node1"}, &removed); err != nil {
 		t.Fatal(err)
 	}
 	wrong.Config.InitialMembers, wrong.Config.Join = nil, wrong.Config.InitialMembers

@@ -16,13 +16,17 @@ import (
 
 	"sluice/limiter/longtest"
 	"sluice/node"
+	"sluice/node/adminapi"
+	"sluice/node/config"
+	"sluice/node/datadir"
+	"sluice/node/membership/recovery"
 	"sluice/node/nodetest"
 )
 
 // recovered makes a cluster of one stopped member and starts it again.
-func recovered(t *testing.T, c *nodetest.Cluster, i int, deadSince time.Time) node.Recovery {
+func recovered(t *testing.T, c *nodetest.Cluster, i int, deadSince time.Time) recovery.Recovery {
 	t.Helper()
-	r, err := node.Recover(c.Members[i].Config, node.RecoverOptions{Apply: true, DeadSince: deadSince, Logger: slog.New(slog.DiscardHandler)})
+	r, err := recovery.Recover(t.Context(), c.Members[i].Config, recovery.Options{Apply: true, DeadSince: deadSince, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatalf("recover: %v", err)
 	}
@@ -53,7 +57,7 @@ func TestRecover_FromOneOfThree_Long(t *testing.T) {
 	before := survivor.Node.Health()[0].Detail
 	horizon := survivor.Node.Rosters().Horizon
 
-	if _, err := node.Recover(survivor.Config, node.RecoverOptions{Apply: true, Logger: slog.New(slog.DiscardHandler)}); !errors.Is(err, node.ErrDataDirInUse) {
+	if _, err := recovery.Recover(t.Context(), survivor.Config, recovery.Options{Apply: true, Logger: slog.New(slog.DiscardHandler)}); !errors.Is(err, datadir.ErrDataDirInUse) {
 		t.Errorf("of a node that runs: %v", err)
 	}
 	var lost []int
@@ -64,7 +68,7 @@ func TestRecover_FromOneOfThree_Long(t *testing.T) {
 		}
 	}
 	// First it is only said what would be done, and nothing is.
-	said, err := node.Recover(survivor.Config, node.RecoverOptions{Logger: slog.New(slog.DiscardHandler)})
+	said, err := recovery.Recover(t.Context(), survivor.Config, recovery.Options{Logger: slog.New(slog.DiscardHandler)})
 	switch {
 	case err != nil:
 		t.Fatalf("dry run: error is %v, want nil", err)
@@ -84,7 +88,7 @@ func TestRecover_FromOneOfThree_Long(t *testing.T) {
 	if until := time.Until(said.SharesFrom); until > time.Minute || said.SharesFrom.Before(said.NoSharesFrom) {
 		t.Errorf("shares from in %s on", until)
 	}
-	if _, err := node.Recover(survivor.Config, node.RecoverOptions{DeadSince: time.Now().Add(time.Hour), Logger: slog.New(slog.DiscardHandler)}); err == nil {
+	if _, err := recovery.Recover(t.Context(), survivor.Config, recovery.Options{DeadSince: time.Now().Add(time.Hour), Logger: slog.New(slog.DiscardHandler)}); err == nil {
 		t.Error("dead since an hour from now")
 	}
 
@@ -124,7 +128,7 @@ func TestRecover_FromOneOfThree_Long(t *testing.T) {
 	}
 	c.WaitReady()
 	s := nodetest.WaitRoles(t, survivor, 3, 0)
-	idle := slices.ContainsFunc(s.IdleShares, func(i node.IdleShare) bool { return i.Limits[0] == "limits.anonymous" && i.Percent == 67 })
+	idle := slices.ContainsFunc(s.IdleShares, func(i adminapi.IdleShare) bool { return i.Limits[0] == "limits.anonymous" && i.Percent == 67 })
 	if len(s.Nodes) != 3 || s.ClusterID != r.Becomes || !idle {
 		t.Errorf("status: %+v", s)
 	}
@@ -194,8 +198,8 @@ func TestRecover_RepeatedReportsWhatThePreviewDid_Long(t *testing.T) {
 		c.Stop(i)
 	}
 	m, now := c.Members[0], time.Now()
-	options := node.RecoverOptions{Now: func() time.Time { return now }, Logger: slog.New(slog.DiscardHandler)}
-	preview, err := node.Recover(m.Config, options)
+	options := recovery.Options{Now: func() time.Time { return now }, Logger: slog.New(slog.DiscardHandler)}
+	preview, err := recovery.Recover(t.Context(), m.Config, options)
 	if err != nil || len(preview.LostShares) == 0 || len(preview.Members) != 3 || !preview.Quotas {
 		t.Fatalf("the preview is %+v, %v", preview, err)
 	}
@@ -210,7 +214,7 @@ func TestRecover_RepeatedReportsWhatThePreviewDid_Long(t *testing.T) {
 		}
 		return work(dir)
 	}
-	if _, err := node.Recover(m.Config, options); err == nil || !strings.Contains(err.Error(), "the recovery has begun") {
+	if _, err := recovery.Recover(t.Context(), m.Config, options); err == nil || !strings.Contains(err.Error(), "the recovery has begun") {
 		t.Fatalf("got %v, want an interrupted recovery", err)
 	}
 	if err := os.RemoveAll(obstacle); err != nil {
@@ -219,7 +223,7 @@ func TestRecover_RepeatedReportsWhatThePreviewDid_Long(t *testing.T) {
 	now = now.Add(time.Hour)
 	for _, apply := range []bool{false, true} {
 		options.Apply = apply
-		got, err := node.Recover(m.Config, options)
+		got, err := recovery.Recover(t.Context(), m.Config, options)
 		if err != nil || got.Done != apply || got.Becomes == "" || got.Backup == "" {
 			t.Fatalf("got %+v, %v", got, err)
 		}
@@ -282,7 +286,7 @@ func TestRecover_CutOff_Long(t *testing.T) {
 		if err := os.WriteFile(path("member.json"), mark, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.Open(0); !errors.Is(err, node.ErrRecovering) {
+		if _, err := c.Open(0); !errors.Is(err, datadir.ErrRecovering) {
 			t.Fatalf("cut off %s, the node starts: %v", cut, err)
 		}
 		r := recovered(t, c, 0, time.Time{})
@@ -303,9 +307,9 @@ func TestRecover_CutOff_Long(t *testing.T) {
 
 func TestRecover_NothingThere(t *testing.T) {
 	t.Parallel()
-	cfg := node.DefaultConfig()
+	cfg := config.Default()
 	cfg.DataDir = t.TempDir()
-	if _, err := node.Recover(cfg, node.RecoverOptions{Apply: true, Logger: slog.New(slog.DiscardHandler)}); err == nil || !strings.Contains(err.Error(), "not a node's data directory") {
+	if _, err := recovery.Recover(t.Context(), cfg, recovery.Options{Apply: true, Logger: slog.New(slog.DiscardHandler)}); err == nil || !strings.Contains(err.Error(), "not a node's data directory") {
 		t.Errorf("an empty directory: %v", err)
 	}
 	if names, err := os.ReadDir(cfg.DataDir); err != nil || len(names) > 0 {
@@ -315,7 +319,7 @@ func TestRecover_NothingThere(t *testing.T) {
 	c := nodetest.New(t, 2)
 	c.Start(0)
 	c.Stop(0)
-	if _, err := node.Recover(c.Members[0].Config, node.RecoverOptions{Apply: true, Logger: slog.New(slog.DiscardHandler)}); err == nil {
+	if _, err := recovery.Recover(t.Context(), c.Members[0].Config, recovery.Options{Apply: true, Logger: slog.New(slog.DiscardHandler)}); err == nil {
 		t.Error("a node without a cluster")
 	}
 }
@@ -338,7 +342,7 @@ func TestRecover_KeepsLinkedStores(t *testing.T) {
 	if err := os.Mkdir(obstacle, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	_, err := node.Recover(m.Config, node.RecoverOptions{Apply: true, Logger: slog.New(slog.DiscardHandler)})
+	_, err := recovery.Recover(t.Context(), m.Config, recovery.Options{Apply: true, Logger: slog.New(slog.DiscardHandler)})
 	if err == nil || !strings.Contains(err.Error(), "the recovery has begun") {
 		t.Fatalf("got %v, want an interrupted recovery", err)
 	}
@@ -370,7 +374,7 @@ func TestRecover_PreviewFailsLikeTheRecovery(t *testing.T) {
 	}
 	before := nodetest.Files(t, m.Dir, nil)
 	for _, apply := range []bool{false, true} {
-		_, err := node.Recover(m.Config, node.RecoverOptions{Apply: apply, Logger: slog.New(slog.DiscardHandler)})
+		_, err := recovery.Recover(t.Context(), m.Config, recovery.Options{Apply: apply, Logger: slog.New(slog.DiscardHandler)})
 		if err == nil || !strings.Contains(err.Error(), "nothing was changed") {
 			t.Errorf("with Apply %t: got %v, want a failure on the copy", apply, err)
 		}

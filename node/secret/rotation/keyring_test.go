@@ -8,8 +8,9 @@ import (
 	"time"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/adminapi"
 	"sluice/node/nodetest"
+	"sluice/node/secret"
 )
 
 // The keys of gossip follow the key for secrets at rest: nothing is heard of it in gossip, and a node that starts with the new key alone
@@ -22,9 +23,9 @@ func TestSecretsKey_KeyringIsSealedAnew_Long(t *testing.T) {
 		return func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
 	}
 	c := nodetest.Start(t, 3, nodetest.WithClock(clock), nodetest.WithConfig(nodetest.Generous))
-	installed := nodetest.Rekey(t, c.Members[0], "install", node.KeyringInstall{})
+	installed := nodetest.Rekey(t, c.Members[0], "install", adminapi.KeyringInstall{})
 	old := installed.Primary
-	nodetest.Rekey(t, c.Members[1], "use", node.KeyringChange{Key: installed.Key})
+	nodetest.Rekey(t, c.Members[1], "use", adminapi.KeyringChange{Key: installed.Key})
 	before, err := c.Members[0].Node.State().GossipKeyring()
 	if err != nil || before == nil || len(before.Keys) != 2 {
 		t.Fatalf("keyring: %+v, %v", before, err)
@@ -67,7 +68,7 @@ func TestSecretsKey_KeyringIsSealedAnew_Long(t *testing.T) {
 		c.WaitReady()
 	}
 	all(installed.Key, old)
-	nodetest.Rekey(t, c.Members[2], "remove", node.KeyringChange{Key: old})
+	nodetest.Rekey(t, c.Members[2], "remove", adminapi.KeyringChange{Key: old})
 	all(installed.Key)
 	for i, m := range c.Members {
 		if n := nodetest.Metric(t, m.Node, "sluice_gossip_packets_strange_total{}"); n > 0 {
@@ -80,8 +81,8 @@ func TestSecretsKey_KeyringIsSealedAnew_Long(t *testing.T) {
 // ahead, lets the leader find that nothing needs it. There are so many records at least.
 func rotateKeyAtRest(t *testing.T, c *nodetest.Cluster, ahead *atomic.Int64, records int) {
 	t.Helper()
-	first, second := c.Members[0].Config.Secrets.Key, node.Secret(node.NewSecret())
-	reload := func(previous node.Secret) error {
+	first, second := c.Members[0].Config.Secrets.Key, secret.Secret(secret.New())
+	reload := func(previous secret.Secret) error {
 		for i, m := range c.Members {
 			m.Config.Secrets.Key, m.Config.Secrets.PreviousKey = second, previous
 			if m.Node == nil {
@@ -98,10 +99,10 @@ func rotateKeyAtRest(t *testing.T, c *nodetest.Cluster, ahead *atomic.Int64, rec
 	}
 	term := func() float64 { return nodetest.Metric(t, c.Members[0].Node, "sluice_raft_term{}") }
 	firstTerm := term()
-	nodetest.Exchange(t, "POST", nodetest.AdminURL(c.Members[0])+"/secrets/rotate", "", node.RotateSecrets{Force: true}, nil, 200)
+	nodetest.Exchange(t, "POST", nodetest.AdminURL(c.Members[0])+"/secrets/rotate", "", adminapi.RotateSecrets{Force: true}, nil, 200)
 	nodetest.WaitFor(t, "the leader to be through", func() error {
 		ahead.Add(int64(5 * time.Second))
-		var s node.SecretsStatus
+		var s adminapi.SecretsStatus
 		nodetest.Exchange(t, "GET", nodetest.AdminURL(c.Members[0])+"/secrets", "", nil, &s, 200)
 		if s.Progress == nil || !s.Progress.Done {
 			return fmt.Errorf("%+v", s.Progress)

@@ -27,6 +27,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/operator"
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
 	"sluice/node/config"
@@ -217,7 +218,7 @@ func (ks *Rotation) StatusOf(members []datadir.Member, hellos []membership.Membe
 }
 
 // Rotate makes this node's configured key the key in use, if every member holds it. force ignores members that do not answer.
-func (ks *Rotation) Rotate(ctx context.Context, by authapi.Operator, force bool) (adminapi.RotatedSecrets, error) {
+func (ks *Rotation) Rotate(ctx context.Context, by operator.Operator, force bool) (adminapi.RotatedSecrets, error) {
 	ks.secretsKeys.Lock()
 	defer ks.secretsKeys.Unlock()
 	if err := ks.replica.UpToDate(ctx); err != nil {

@@ -14,9 +14,13 @@ import (
 	"testing"
 	"time"
 
+	"sluice/authapi/web"
 	"sluice/limiter/longtest"
 	"sluice/node"
+	"sluice/node/adminapi"
+	"sluice/node/config"
 	"sluice/node/nodetest"
+	"sluice/node/secret"
 )
 
 // tellOnce posts JSON with an Idempotency-Key.
@@ -58,11 +62,11 @@ func TestSecretsKey_RotatedInARunningCluster_Long(t *testing.T) {
 		return func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
 	}
 	dir := t.TempDir()
-	first, second := node.NewSecret(), node.NewSecret()
+	first, second := secret.New(), secret.New()
 	oldKey, newKey := filepath.Join(dir, "old.key"), filepath.Join(dir, "new.key")
 	nodetest.WriteFiles(t, map[string][]byte{oldKey: []byte(first), newKey: []byte(second)})
-	configs := make([]node.Config, 3)
-	c := nodetest.Start(t, 3, nodetest.WithClock(clock), nodetest.WithConfig(func(i int, cfg *node.Config) {
+	configs := make([]config.Config, 3)
+	c := nodetest.Start(t, 3, nodetest.WithClock(clock), nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		cfg.Secrets.Key, cfg.Secrets.KeyFile = "", oldKey
 		configs[i] = *cfg
@@ -98,7 +102,7 @@ func TestSecretsKey_RotatedInARunningCluster_Long(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	var refused node.AdminProblem
+	var refused web.AdminProblem
 	nodetest.Exchange(t, "POST", admin(0)+"/secrets/rotate", "", struct{}{}, &refused, 409)
 	if !strings.Contains(refused.Detail, c.Members[2].Node.ID()+" does not hold the key") {
 		t.Errorf("with a node that lacks the key: %+v", refused)
@@ -142,13 +146,13 @@ func TestSecretsKey_RotatedInARunningCluster_Long(t *testing.T) {
 			}
 		})
 	}
-	var rotated node.RotatedSecrets
-	nodetest.Exchange(t, "POST", admin(c.Followers()[0])+"/secrets/rotate", "", node.RotateSecrets{}, &rotated, 200)
-	var moved node.TransferredLeader
-	nodetest.Exchange(t, "POST", admin(c.Followers()[0])+"/cluster/transfer-leader", "", node.TransferLeader{}, &moved, 200)
-	status := func() node.SecretsStatus {
+	var rotated adminapi.RotatedSecrets
+	nodetest.Exchange(t, "POST", admin(c.Followers()[0])+"/secrets/rotate", "", adminapi.RotateSecrets{}, &rotated, 200)
+	var moved adminapi.TransferredLeader
+	nodetest.Exchange(t, "POST", admin(c.Followers()[0])+"/cluster/transfer-leader", "", adminapi.TransferLeader{}, &moved, 200)
+	status := func() adminapi.SecretsStatus {
 		t.Helper()
-		var s node.SecretsStatus
+		var s adminapi.SecretsStatus
 		nodetest.Exchange(t, "GET", admin(0)+"/secrets", "", nil, &s, 200)
 		return s
 	}
@@ -219,20 +223,20 @@ func TestSecretsKey_JoinDuringARotation_Long(t *testing.T) {
 		return func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
 	}
 	var first string
-	second := node.NewSecret()
-	c := nodetest.New(t, 1, nodetest.WithClock(clock), nodetest.WithConfig(func(i int, cfg *node.Config) {
+	second := secret.New()
+	c := nodetest.New(t, 1, nodetest.WithClock(clock), nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		switch i {
 		case 0:
 			first = string(cfg.Secrets.Key)
 		case 2:
-			cfg.Secrets.Key = node.Secret(second)
+			cfg.Secrets.Key = secret.Secret(second)
 		}
 	}))
 	c.Start(0)
 	c.WaitReady()
 	cfg := c.Members[0].Config
-	cfg.Secrets.Key, cfg.Secrets.PreviousKey = node.Secret(second), node.Secret(first)
+	cfg.Secrets.Key, cfg.Secrets.PreviousKey = secret.Secret(second), secret.Secret(first)
 	if err := c.Members[0].Node.ReloadSecretsKeys(cfg); err != nil {
 		t.Fatal(err)
 	}
@@ -258,7 +262,7 @@ func TestSecretsKey_JoinDuringARotation_Long(t *testing.T) {
 	})
 	nodetest.WaitFor(t, "the leader to be through", func() error {
 		ahead.Add(int64(5 * time.Second))
-		var s node.SecretsStatus
+		var s adminapi.SecretsStatus
 		nodetest.Exchange(t, "GET", nodetest.AdminURL(c.Members[0])+"/secrets", "", nil, &s, 200)
 		if s.Progress == nil || !s.Progress.Done {
 			return fmt.Errorf("%+v", s.Progress)
@@ -272,12 +276,12 @@ func TestSecretsKey_JoinDuringARotation_Long(t *testing.T) {
 // the status say so, until they are given it.
 func TestSecretsKey_MissingAfterARestore(t *testing.T) {
 	t.Parallel()
-	former, present := node.Secret(node.NewSecret()), node.Secret(node.NewSecret())
+	former, present := secret.Secret(secret.New()), secret.Secret(secret.New())
 	source := nodetest.Start(t, 1, nodetest.WithSecretsKey(former))
 	nodetest.SignUp(t, source.Members[0], "anna")
 	data := nodetest.TakeBackup(t, source.Members[0], "")
-	configs := make([]node.Config, 2)
-	c := nodetest.Start(t, 2, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	configs := make([]config.Config, 2)
+	c := nodetest.Start(t, 2, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		if cfg.Secrets.Key = present; i == 0 {
 			cfg.Secrets.PreviousKey = former
@@ -297,7 +301,7 @@ func TestSecretsKey_MissingAfterARestore(t *testing.T) {
 		})
 	}
 	missing("0", "1")
-	var status node.SecretsStatus
+	var status adminapi.SecretsStatus
 	nodetest.Exchange(t, "GET", nodetest.AdminURL(c.Members[0])+"/secrets", "", nil, &status, 200)
 	if len(status.Problems) != 1 || !strings.Contains(status.Problems[0], c.Members[1].Node.ID()+" does not hold the key") {
 		t.Errorf("problems %q", status.Problems)

@@ -9,7 +9,7 @@ import (
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
 	"sluice/cmd/sluice/internal/shell"
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 )
 
@@ -30,9 +30,9 @@ func TestBalanceEntries(t *testing.T) {
 
 func TestBalanceCreate_EndsARefill(t *testing.T) {
 	t.Parallel()
-	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
-		cfg.Limits.Policies = []node.PolicyConfig{{Name: "renders", By: []string{"owner"}, RuleConfig: node.RuleConfig{Algorithm: "balance"}}}
+		cfg.Limits.Policies = []config.PolicyConfig{{Name: "renders", By: []string{"owner"}, RuleConfig: config.RuleConfig{Algorithm: "balance"}}}
 	})).Members[0]
 	at := []string{"SLUICE_ADMIN=http://" + m.Node.AdminAddr().String()}
 	const create = "balance create default renders --owner "
@@ -56,10 +56,10 @@ func TestBalanceCreate_EndsARefill(t *testing.T) {
 
 func TestDeletions_NameMoney(t *testing.T) {
 	t.Parallel()
-	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		for _, by := range []string{"owner", "key", "organization"} {
-			policy := node.PolicyConfig{Name: "by-" + by, By: []string{by}, RuleConfig: node.RuleConfig{Algorithm: "balance"}}
+			policy := config.PolicyConfig{Name: "by-" + by, By: []string{by}, RuleConfig: config.RuleConfig{Algorithm: "balance"}}
 			cfg.Limits.Policies = append(cfg.Limits.Policies, policy)
 		}
 	})).Members[0]

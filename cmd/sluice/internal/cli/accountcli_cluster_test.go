@@ -9,14 +9,14 @@ import (
 
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/shell"
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 )
 
 // Two users and an operator do by command what the console offers, at a real node. Each step builds on those before it.
 func TestCommands_AtANode(t *testing.T) {
 	t.Parallel()
-	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		cfg.Auth.Invitations = new(true)
 	})).Members[0]

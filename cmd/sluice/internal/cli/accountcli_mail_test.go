@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"sluice/authapi/apitest/authtest"
-	"sluice/node"
 	"sluice/node/config"
 	"sluice/node/nodetest"
 )
@@ -13,7 +12,7 @@ import (
 func TestMemberAdd_ReportsItsMail(t *testing.T) {
 	t.Parallel()
 	server := authtest.StartMailServer(t)
-	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		cfg.Mail = config.MailConfig{URL: server.URL, From: "accounts@example.com", Link: "https://app.example.com/", ClientLimit: 1}
 	})).Members[0]

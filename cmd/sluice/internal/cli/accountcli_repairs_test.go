@@ -7,14 +7,14 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/internal/clitest"
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 )
 
 // An operator uses the members' commands at a real node. Each step builds on those before it.
 func TestCommands_OperatorRepairs(t *testing.T) {
 	t.Parallel()
-	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		cfg.Auth.Invitations = new(true)
 		cfg.Auth.MaxAccountBytes = 1 << 20
@@ -95,7 +95,7 @@ func TestCommands_OperatorRepairs(t *testing.T) {
 
 func TestCommands_ListEndedInvitationsOnlyInText(t *testing.T) {
 	t.Parallel()
-	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		cfg.Auth.Invitations = new(true)
 	})).Members[0]

@@ -17,7 +17,7 @@ import (
 	"sluice/cmd/sluice/internal/clitest"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 )
 
@@ -71,10 +71,10 @@ func TestBackupExport_UndoesDeletionsAtACluster_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	const password = "a fine long password"
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		// No key of this test spends credits.
-		credits := node.PolicyConfig{Name: "credits", By: []string{"owner"}, Environments: []string{"test"}, RuleConfig: node.RuleConfig{Algorithm: "balance"}}
+		credits := config.PolicyConfig{Name: "credits", By: []string{"owner"}, Environments: []string{"test"}, RuleConfig: config.RuleConfig{Algorithm: "balance"}}
 		cfg.Limits.Policies = append(cfg.Limits.Policies, credits)
 	}))
 	m := c.Members[0]

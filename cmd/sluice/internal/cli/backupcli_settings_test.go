@@ -11,7 +11,7 @@ import (
 
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 )
 
@@ -110,7 +110,7 @@ func TestRestore_NamesAConflictInANewCluster(t *testing.T) {
 		code, status int
 	}{{"", cli.ExitFailed, http.StatusServiceUnavailable}, {settings, cli.ExitDone, http.StatusOK}} {
 		t.Run(fmt.Sprint(test.status), func(t *testing.T) {
-			o := operatorAt{t, nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+			o := operatorAt{t, nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 				nodetest.Generous(i, cfg)
 				cfg.Plans = nil
 				cfg.Secrets.Key, cfg.SettingsFile = old.m.Config.Secrets.Key, test.settingsFile

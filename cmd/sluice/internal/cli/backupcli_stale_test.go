@@ -12,8 +12,8 @@ import (
 
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/limiter/longtest"
-	"sluice/node"
 	"sluice/node/backupfile"
+	"sluice/node/config"
 	"sluice/node/datadir"
 	"sluice/node/nodetest"
 )
@@ -23,7 +23,7 @@ func TestBackup_AfterAPowerCut_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	const warning = "no leader confirms"
-	c := nodetest.Start(t, 2, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 2, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		nodetest.FrequentSnapshots(i, cfg)
 		cfg.Auth.OnStale = "serve" // the state's age alone then refuses no key

@@ -17,16 +17,16 @@ import (
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
 	"sluice/cmd/sluice/internal/shell"
-	"sluice/node"
 	"sluice/node/adminapi"
 	"sluice/node/backupfile"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 )
 
 // nodeWithKey starts a single node that can open the backups of every other such node.
-func nodeWithKey(t *testing.T, change func(*node.Config)) operatorAt {
+func nodeWithKey(t *testing.T, change func(*config.Config)) operatorAt {
 	t.Helper()
-	return operatorAt{t, nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	return operatorAt{t, nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		cfg.Secrets.Key = "the one key of the nodes in these tests"
 		change(cfg)
@@ -44,7 +44,7 @@ func (o operatorAt) backUp(flags string) (file, secret string) {
 
 func TestRestore_NamesTheSettingsThatDiffer(t *testing.T) {
 	t.Parallel()
-	old := nodeWithKey(t, func(cfg *node.Config) { cfg.Auth.Registration, cfg.RoutesDefault = "closed", "allow" })
+	old := nodeWithKey(t, func(cfg *config.Config) { cfg.Auth.Registration, cfg.RoutesDefault = "closed", "allow" })
 	old.applySettings(plainRoute + "\nlimits.user.limit = 7") // these return with the backup
 	file, secret := old.backUp(" --stale")
 	data, err := os.ReadFile(file)
@@ -53,7 +53,7 @@ func TestRestore_NamesTheSettingsThatDiffer(t *testing.T) {
 	}
 	const want = "when the backup was made: auth.registration, routes_default. "
 
-	o := nodeWithKey(t, func(*node.Config) {})
+	o := nodeWithKey(t, func(*config.Config) {})
 	address := o.m.Node.AdminAddr().String()
 	preview, _ := nodetest.SendBackup(t, o.m, "?dry_run=true", data, http.StatusOK)
 	if diff := cmp.Diff([]string{"auth.registration", "routes_default"}, preview.DifferingSettings); diff != "" {
@@ -81,8 +81,8 @@ func TestRestore_NamesTheSettingsThatDiffer(t *testing.T) {
 // The node sends the warning before its response, but only to a client that asks for that.
 func TestRestore_WarnsEarlyOnRequest(t *testing.T) {
 	t.Parallel()
-	o := nodeWithKey(t, func(*node.Config) {})
-	file, _ := nodeWithKey(t, func(cfg *node.Config) { cfg.RoutesDefault = "allow" }).backUp("")
+	o := nodeWithKey(t, func(*config.Config) {})
+	file, _ := nodeWithKey(t, func(cfg *config.Config) { cfg.RoutesDefault = "allow" }).backUp("")
 	data, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)

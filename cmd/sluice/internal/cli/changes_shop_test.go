@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 	"sluice/raftfsm/state"
 )
@@ -33,7 +33,7 @@ routes = [
 // startShopNode starts a node with plans, quotas and balances.
 func startShopNode(t *testing.T) *warnedNode {
 	t.Helper()
-	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		cfg.Auth.Invitations = new(true)
 	})).Members[0]

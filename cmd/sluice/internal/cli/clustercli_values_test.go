@@ -8,13 +8,13 @@ import (
 
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 )
 
 func TestStatus_NamesANodeWithOtherValues(t *testing.T) {
 	t.Parallel()
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		if i == 1 {
 			cfg.Limits.APIKey.Limit = 7
@@ -38,7 +38,7 @@ func TestStatus_NamesANodeWithOtherValues(t *testing.T) {
 
 func TestStatus_NamesOtherProxies(t *testing.T) {
 	t.Parallel()
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		cfg.APIHosts = []string{"127.0.0.1", fmt.Sprint("192.0.2.", i)}
 		if i == 1 {

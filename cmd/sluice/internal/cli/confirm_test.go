@@ -218,7 +218,7 @@ func TestLevel_RiseIsReportedWithoutATerminal_Long(t *testing.T) {
 func TestLevel_RisesForARestoreOnlyWithYes_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	sharedKey := nodetest.WithSecretsKey(node.Secret(secret.New()))
+	sharedKey := nodetest.WithSecretsKey(secret.Secret(secret.New()))
 	source := nodetest.Start(t, 1, sharedKey).Members[0]
 	nodetest.WaitFor(t, "the newest level", func() error { return checkLevel(source, state.Level) })
 	backup := filepath.Join(t.TempDir(), "backup")

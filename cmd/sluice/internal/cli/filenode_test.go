@@ -10,7 +10,6 @@ import (
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
 	"sluice/cmd/sluice/internal/shell"
-	"sluice/node"
 	"sluice/node/config"
 	"sluice/node/nodetest"
 	"sluice/node/secret"
@@ -52,7 +51,7 @@ func (n *fileNode) write(name, text string) string {
 	return path
 }
 
-func (n *fileNode) load() (node.Config, error) { return config.Load(n.path, n.variables) }
+func (n *fileNode) load() (config.Config, error) { return config.Load(n.path, n.variables) }
 
 // open starts the node with the file as it is now. It stops a running node first.
 func (n *fileNode) open() error {

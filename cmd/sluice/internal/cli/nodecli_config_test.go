@@ -9,7 +9,7 @@ import (
 
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
-	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 	"sluice/node/secret"
 )
@@ -33,9 +33,9 @@ func TestConfigCheck_TellsWhatAvailabilityCosts(t *testing.T) {
 
 func TestConfigCheck_ComparesWithTheLiveSettings(t *testing.T) {
 	t.Parallel()
-	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Admin(i, cfg)
-		cfg.Plans = map[string]node.RuleConfig{"gold": cfg.Limits.User}
+		cfg.Plans = map[string]config.RuleConfig{"gold": cfg.Limits.User}
 	}))
 	m, dir := c.Members[0], t.TempDir()
 	address, path, settings := m.Node.AdminAddr().String(), filepath.Join(dir, "node.toml"), filepath.Join(dir, "settings.toml")

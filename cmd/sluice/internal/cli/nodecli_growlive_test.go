@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/internal/cli"
-	"sluice/node"
 	"sluice/node/config"
 	"sluice/node/nodetest"
 )
@@ -22,7 +21,7 @@ func TestGrow_BringsTheFilesOfTheLiveSettings(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		own.HTTP, own.Peer, own.Gossip, own.Raft = cfg.HTTP, cfg.Peer, cfg.Gossip, cfg.Raft
 		*cfg = own
 		nodetest.Admin(i, cfg)

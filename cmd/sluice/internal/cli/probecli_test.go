@@ -18,8 +18,8 @@ import (
 	"sluice/authapi/requestlog"
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
-	"sluice/node"
 	"sluice/node/adminapi"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 )
 
@@ -39,11 +39,11 @@ func startProbing(t *testing.T, nodes int) *probing {
 	for n, place := range keyPlaces {
 		routes += fmt.Sprintf(`, { path = "/place%d", upstream = %q, credentials = ["query:key", %q], rules = [{ methods = ["*"] }] }`, n, upstream, place)
 	}
-	routed, err := node.DefaultsWith([]string{"SLUICE_ROUTES=[" + routes + "]"})
+	routed, err := config.DefaultsWith([]string{"SLUICE_ROUTES=[" + routes + "]"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &probing{t: t, Cluster: nodetest.Start(t, nodes, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	p := &probing{t: t, Cluster: nodetest.Start(t, nodes, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		nodetest.Generous(i, cfg)
 		cfg.Routes = routed.Routes
 	}))}

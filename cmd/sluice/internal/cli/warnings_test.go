@@ -190,7 +190,7 @@ func TestWarnings_Import(t *testing.T) {
 		return fmt.Sprintf(`{"type":"api_key","name":"old","organization_id":%q,"key":%q%s}`+"\n", operator.DefaultOrgID, key, more)
 	}
 	const owned = `,"owner":"acme"`
-	sound := n.file(line(strings.Repeat("a", 32), owned) + line(strings.Repeat("x", 22), owned) + line("gone", `,"revoked_at":"2020-01-01T00:00:00Z"`))
+	sound := n.file(line(strings.Repeat("a", 32), owned) + line(strings.Repeat("y", 22), owned) + line("gone", `,"revoked_at":"2020-01-01T00:00:00Z"`))
 	wrong := n.file(line("short", owned) + line(secret.New(), "") + line(secret.New(), "") + line(strings.Repeat("a", 24), owned+`,"scopes":["*"]`))
 	for _, command := range []string{"import --dry-run ", "import "} {
 		n.warns(command + sound)

@@ -21,7 +21,8 @@ import (
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
-	"sluice/node"
+	"sluice/node/config"
+	"sluice/node/secret"
 	"sluice/node/tomlfile"
 )
 
@@ -34,7 +35,7 @@ func TestUpgrade_SettingsKeepTheirValues_Long(t *testing.T) {
 	t.Parallel()
 	manual, files, tests := releasedSettings(t, harness.FilesOf(t, previousCommit(t), "."))
 	blanks := []string{ // the examples leave these to their reader
-		"SLUICE_SECRETS__CLUSTER=" + node.NewSecret(), "SLUICE_SECRETS__KEY=" + node.NewSecret(), `SLUICE_INITIAL_MEMBERS=["127.0.0.1:7100"]`,
+		"SLUICE_SECRETS__CLUSTER=" + secret.New(), "SLUICE_SECRETS__KEY=" + secret.New(), `SLUICE_INITIAL_MEMBERS=["127.0.0.1:7100"]`,
 		"SLUICE_PEER__ADVERTISE=127.0.0.1:7100", "SLUICE_GOSSIP__ADVERTISE=127.0.0.1:7101",
 	}
 	for name, source := range map[string]struct {
@@ -186,7 +187,7 @@ func looksLikeSettings(text string) bool {
 	if toml.Unmarshal([]byte(text), &document) != nil || len(document) == 0 {
 		return false
 	}
-	for _, known := range tomlfile.FieldNames(reflect.TypeFor[node.Config]()) {
+	for _, known := range tomlfile.FieldNames(reflect.TypeFor[config.Config]()) {
 		delete(document, known)
 	}
 	return len(document) == 0

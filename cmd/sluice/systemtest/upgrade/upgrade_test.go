@@ -18,6 +18,7 @@ import (
 	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/longtest"
 	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 	"sluice/raftfsm/state"
 )
@@ -301,7 +302,7 @@ func embedNodes(t *testing.T, c *harness.Cluster, number int, options ...node.Op
 // openNode starts a stopped node inside the test's process, and does not wait until it is ready.
 func openNode(t *testing.T, c *harness.Cluster, number int, options ...node.Option) *node.Node {
 	t.Helper()
-	cfg, err := node.LoadConfig(c.ConfigFile(number), c.Cmd.Env)
+	cfg, err := config.Load(c.ConfigFile(number), c.Cmd.Env)
 	if err != nil {
 		t.Fatal(err)
 	}

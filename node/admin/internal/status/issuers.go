@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"sluice/authapi"
 	"sluice/authapi/issuer"
 	"sluice/node/adminapi"
 )
@@ -25,7 +24,7 @@ type issuerKeys struct {
 	AgeSeconds int64 `cbor:"5,keyasint,omitempty"`
 }
 
-func issuerFindings(counts []authapi.IssuerCount) (list []issuerKeys) {
+func issuerFindings(counts []issuer.Count) (list []issuerKeys) {
 	for _, c := range counts {
 		k := issuerKeys{Issuer: c.Issuer, Failing: c.KeysFailing, Keys: c.Keys, From: c.From, AgeSeconds: -1}
 		if c.FetchedAt > 0 {
