@@ -45,19 +45,6 @@ func (s *Server) UntrustedDescriptions() []conn.UntrustedCount {
 // Warnings returns the warnings about this node's traffic.
 func (s *Server) Warnings() *warning.Recorder { return s.warnings }
 
-// ProxyMistakes returns why checks had no usable path in the last ten minutes. Each text includes its cure.
-func (s *Server) ProxyMistakes() (list []string) {
-	for _, kind := range warning.PathlessChecks {
-		if s.warnings.IsOn(kind) {
-			list = append(list, kind.Cure)
-		}
-	}
-	return list
-}
-
-// MisdirectedCalls reports whether an application has got one of Sluice's own calls in the last ten minutes.
-func (s *Server) MisdirectedCalls() bool { return s.warnings.IsOn(warning.MisdirectedCall) }
-
 // RefusedPreflights returns the names of the routes that forward no preflights, and have refused one in the last ten minutes.
 func (s *Server) RefusedPreflights() []string { return s.warnings.Subjects(warning.RefusedPreflight) }
 

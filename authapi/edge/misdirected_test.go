@@ -9,6 +9,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/warning"
 )
 
 func TestGateway_MisdirectedCallNamesAPIHosts(t *testing.T) {
@@ -49,7 +50,7 @@ func TestGateway_MisdirectedCallNamesAPIHosts(t *testing.T) {
 				t.Errorf("%+v: the log has %s %d times, want %d: %s", tt, want, got, tt.warnings, text)
 			}
 		}
-		if got, want := e.Server.MisdirectedCalls(), tt.warnings > 0; got != want {
+		if got, want := e.Server.Warnings().IsOn(warning.MisdirectedCall), tt.warnings > 0; got != want {
 			t.Errorf("%+v: MisdirectedCalls is %t, want %t", tt, got, want)
 		}
 	}

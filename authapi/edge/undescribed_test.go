@@ -10,6 +10,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/warning"
 )
 
 func TestVerify_UnusedDescription(t *testing.T) {
@@ -83,11 +84,11 @@ func TestVerify_UnusedDescription(t *testing.T) {
 			if got := strings.Count(strings.Join(log.all(), "\n"), logged); got != 2 {
 				t.Errorf("the log names the cure %d times, want once in each minute: %q", got, log.all())
 			}
-			if got := e.Server.ProxyMistakes(); len(got) != 1 || !strings.Contains(got[0], logged) {
+			if got := proxyMistakes(e); len(got) != 1 || !strings.Contains(got[0], logged) {
 				t.Errorf("the mistakes are %q, want one with %q", got, tt.cure)
 			}
 			e.Clock.Advance(11 * time.Minute)
-			if got := e.Server.ProxyMistakes(); got != nil {
+			if got := proxyMistakes(e); got != nil {
 				t.Errorf("the mistakes are still %q, want none", got)
 			}
 		})
@@ -109,7 +110,7 @@ func TestVerify_HeaderThatNamesTheCheck(t *testing.T) {
 			e.Want(e.Do("GET", target, "", "X-Original-URL", target, "X-API-Key", key), 200, "")
 			e.Want(e.Do("GET", target, "", "X-Original-URL", target), 401, "authentication_required")
 		}
-		if got := e.Server.ProxyMistakes(); got != nil {
+		if got := proxyMistakes(e); got != nil {
 			t.Errorf("the mistakes are %q, want none", got)
 		}
 	}
@@ -190,4 +191,14 @@ func TestVerify_MisspeltQuery(t *testing.T) {
 	for _, query := range []string{"anonymous=allow", "site=a", "rd=https://a.example/scope", "code=1"} {
 		e.Want(ask(query, "/"), 200, "")
 	}
+}
+
+// proxyMistakes returns the cures of the warnings about checks without a usable path.
+func proxyMistakes(e *apitest.API) (cures []string) {
+	for _, kind := range []*warning.Kind{warning.CheckUntrusted, warning.CheckWithoutURI, warning.CheckWithoutURL} {
+		if e.Server.Warnings().IsOn(kind) {
+			cures = append(cures, kind.Cure)
+		}
+	}
+	return cures
 }

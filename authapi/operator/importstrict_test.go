@@ -47,7 +47,9 @@ func TestImport_TakesWhatTheAPITakes(t *testing.T) {
 			if random.IntN(2*len(values)) == 0 {
 				from = v.other
 			}
-			fields[v.field] = from[random.IntN(len(from))]
+			if value := from[random.IntN(len(from))]; value != nil {
+				fields[v.field] = value
+			}
 		}
 		made := e.Send("POST", apitest.KeyListPath, p.Token, fields)
 		secret := fmt.Sprintf("imported_%032d", i)

@@ -117,7 +117,6 @@ var (
 		Cure: "X-Original-URL names no path: make the proxy send X-Original-URL (not -URI) and X-Original-Method " +
 			"straight to a node, or use X-Forwarded-Uri and X-Forwarded-Method at /api/v1/auth/verify" + notBalanced,
 	})
-	PathlessChecks = []*Kind{CheckUntrusted, CheckWithoutURI, CheckWithoutURL}
 
 	RefusedPreflight = declare(Kind{
 		Code: "preflight_refused", ofSettings: true,

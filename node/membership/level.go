@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"sluice/node/adminapi"
 	"sluice/node/consensus"
 	"sluice/node/peer"
 	"sluice/raftfsm/state"
@@ -57,7 +56,7 @@ func (ms *Membership) RaiseLevel(ctx context.Context, k *consensus.Raft, level u
 		case h.Err != nil:
 			behind = append(behind, fmt.Sprintf("%s does not answer", servers[i].ID))
 		case known < level:
-			behind = append(behind, fmt.Sprintf("%s, version %s, knows levels up to %d", servers[i].ID, adminapi.ReleaseOf(h.Reply.Version, known), known))
+			behind = append(behind, fmt.Sprintf("%s, version %s, knows levels up to %d", servers[i].ID, h.Reply.Version, known))
 		default:
 			common = min(common, known)
 		}

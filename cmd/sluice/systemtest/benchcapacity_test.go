@@ -52,7 +52,7 @@ func TestBenchCapacity_AgreesWithWrk_Long(t *testing.T) {
 	}
 	before := rate()
 	found, stderr, err := capacity(t, "--target", c.URLs[0], "--admin", strings.TrimPrefix(c.AdminURL(t, 1), "http://"), "--scenario", "verify-anonymous",
-		"--p99", "500ms", "--trials", "2", "--need", "1")
+		"--p99", "500ms", "--rounds", "2", "--need", "1")
 	after := rate()
 	switch {
 	case err != nil:

@@ -125,7 +125,7 @@ func TestDebug_AllNodesAndNoSecrets_Long(t *testing.T) {
 	settings := inFile(fmt.Sprintf("# %s\n[[auth.issuers]]\nissuer = %q\naudience = 'shop'\njwks_url = %q\n",
 		plant("comment"), failing.URL, failing.URL+"/keys?a=1&key="+plant("query of a URL")))
 	harness.Eventually(t, patience, "the settings are applied", func() error {
-		if _, stderr, err := c.Command(t, 1, "policy", "apply", "--yes", "--prune", settings); err != nil {
+		if _, stderr, err := c.Command(t, 1, "settings", "apply", "--yes", "--prune", settings); err != nil {
 			return fmt.Errorf("%w: %s", err, stderr)
 		}
 		return nil

@@ -154,7 +154,7 @@ routes = [{ path = "/events", upstream = %q, rules = [{ methods = ["POST"], scop
 	for i, more := range entries {
 		settings += fmt.Sprintf("[[auth.issuers]]\nissuer = %q\naudience = %q\nheaders = { X-Mail = 'email' }\n%s\n", i.Name, issuertest.Audience, more)
 	}
-	c.command(settings, 0, "auth.issuers", "policy", "apply", "--yes", "--prune", "-")
+	c.command(settings, 0, "auth.issuers", "settings", "apply", "--yes", "--prune", "-")
 	for i := range entries {
 		c.await(i.Name+" is accepted", i.Token(nil), 200, i)
 	}
@@ -202,7 +202,7 @@ routes = [{ path = "/events", upstream = %q, rules = [{ methods = ["POST"], scop
 		t.Errorf("a new opaque token of an issuer that hangs: %d", status)
 	}
 
-	c.command(strings.ReplaceAll(settings, entra.Name, entra.Name+"/other"), 0, "auth.issuers", "policy", "apply", "--yes", "--prune", "-")
+	c.command(strings.ReplaceAll(settings, entra.Name, entra.Name+"/other"), 0, "auth.issuers", "settings", "apply", "--yes", "--prune", "-")
 	c.await("the issuer is removed", known, 401, nil)
 	if log := c.Log(); strings.Contains(log, issuertest.ClientSecret) || strings.Contains(log, "eyJ") {
 		t.Error("the log has a secret or a token")

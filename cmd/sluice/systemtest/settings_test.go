@@ -93,12 +93,12 @@ resources = ["invoices", "events"]
 redirect_uris = ["https://app.example.com/in"]
 `
 	good := file("good.toml", first)
-	out := c.Operate(t, 1, "policy", "diff", good)
+	out := c.Operate(t, 1, "settings", "diff", good)
 	if !strings.Contains(out, "~ limits.api_key.limit = 100 → 90\n") || !strings.Contains(out, "- routes.triggers.path") || !strings.Contains(out, `+ routes.invoices.path = "/invoices"`) {
 		t.Errorf("diff:\n%s", out)
 	}
 	holds(time.Now(), described("/api/v1/events", byKey), http.StatusOK, "100")
-	if out := c.Operate(t, 1, "policy", "apply", good, "--yes"); !strings.Contains(out, "version 1 is in force\n") {
+	if out := c.Operate(t, 1, "settings", "apply", good, "--yes"); !strings.Contains(out, "version 1 is in force\n") {
 		t.Errorf("apply:\n%s", out)
 	}
 	applied := time.Now()
@@ -112,15 +112,15 @@ redirect_uris = ["https://app.example.com/in"]
 
 	// Wrong settings: every mistake with its line, and nothing changes.
 	bad := file("bad.toml", strings.Replace(first, "limit = 7", "limit = -7", 1)+"\n[http]\nlisten = \":1\"\n")
-	code, text := refusedCommand(t, c, 2, "policy", "apply", bad, "--yes")
+	code, text := refusedCommand(t, c, 2, "settings", "apply", bad, "--yes")
 	if code != 2 || !strings.Contains(text, bad+":3:1: limits.anonymous.limit: ") || !strings.Contains(text, bad+":21:2: http: does not change live") {
 		t.Errorf("code %d: %s", code, text)
 	}
-	if code, text := refusedCommand(t, c, 2, "policy", "apply", good); code != 2 || !strings.Contains(text, "--yes") {
+	if code, text := refusedCommand(t, c, 2, "settings", "apply", good); code != 2 || !strings.Contains(text, "--yes") {
 		t.Errorf("without a terminal: code %d: %s", code, text)
 	}
 	holds(time.Now(), described("/invoices", harness.Request{}), http.StatusOK, "7")
-	if got := c.Operate(t, 3, "policy", "show", "--version", "1"); got != first {
+	if got := c.Operate(t, 3, "settings", "show", "--version", "1"); got != first {
 		t.Errorf("node 3 shows\n%s", got)
 	}
 
@@ -136,7 +136,7 @@ redirect_uris = ["https://app.example.com/in"]
 	second := file("second.toml", strings.Replace(first, "limit = 7", "limit = 8", 1))
 	const shared = " requests a minute for each address (shared by routes without an anonymous_limit)\n"
 	const effect = "\nlooser: GET at invoices (/invoices)\n  limit   basic limit, for visitors\n            was  7" + shared + "            now  8" + shared
-	if out := c.Operate(t, 3, "policy", "apply", "--yes", second); out != "against version 1:\n~ limits.anonymous.limit = 7 → 8\n"+effect+"version 2 is in force\n" {
+	if out := c.Operate(t, 3, "settings", "apply", "--yes", second); out != "against version 1:\n~ limits.anonymous.limit = 7 → 8\n"+effect+"version 2 is in force\n" {
 		t.Errorf("apply:\n%s", out)
 	}
 	// A node that is killed goes by them again as soon as it answers.
@@ -144,11 +144,11 @@ redirect_uris = ["https://app.example.com/in"]
 	c.StartNode(t, 2)
 	c.WaitReadyz(t, 2, harness.ReadyWithin)
 	holds(time.Now(), described("/invoices", harness.Request{}), http.StatusOK, "8")
-	if out := c.Operate(t, 2, "policy", "rollback", "1", "--yes"); !strings.Contains(out, "version 3 is in force\n") {
+	if out := c.Operate(t, 2, "settings", "rollback", "1", "--yes"); !strings.Contains(out, "version 3 is in force\n") {
 		t.Errorf("rollback:\n%s", out)
 	}
 	holds(time.Now(), described("/invoices", harness.Request{}), http.StatusOK, "7")
-	history := c.Operate(t, 1, "policy", "history")
+	history := c.Operate(t, 1, "settings", "history")
 	if lines := strings.Split(strings.TrimSpace(history), "\n"); len(lines) != 4 || !strings.HasPrefix(lines[1], "3 ") {
 		t.Errorf("history:\n%s", history)
 	}
@@ -163,6 +163,6 @@ redirect_uris = ["https://app.example.com/in"]
 		}
 	}
 	// To none at all: each node's own configuration again.
-	c.Operate(t, 1, "policy", "rollback", "0", "--yes")
+	c.Operate(t, 1, "settings", "rollback", "0", "--yes")
 	holds(time.Now(), described("/api/v1/events", byKey), http.StatusOK, "100")
 }

@@ -34,7 +34,7 @@ var dev cluster
 func TestMain(m *testing.M) {
 	dev = startCluster("1")
 	defer dev.stop()
-	dev.operate("policy", "apply", "../selling.toml", "--yes", "--prune")
+	dev.operate("settings", "apply", "../selling.toml", "--yes", "--prune")
 	dev.operate("org", "set-seller", dev.organization)
 	m.Run()
 }

@@ -83,16 +83,11 @@ func (c *invitationListCommand) Run(ctx context.Context, env shell.Env) error {
 	return c.in(ctx, env, adminclient.UserFirst, c.Organization, func(ctx context.Context, at call) error {
 		list := at.Choose(publicListInvitations.For(at.org), adminapi.ListInvitations.Endpoint.For(at.org))
 		query := url.Values{}
-		if at.flags.Output != "json" && listsEnded(ctx, at, list) { // a script would take an ended invitation for an open one
+		if at.flags.Output != "json" { // a script would take an ended invitation for an open one
 			query.Set("include_ended", "true")
 		}
 		return showList(ctx, at, list, query, c.Limit, writeInvitation)
 	})
-}
-
-// listsEnded reports whether the node takes include_ended, which older versions refuse. The listing itself reports other failures.
-func listsEnded(ctx context.Context, at call, list adminclient.Target) bool {
-	return at.Do(ctx, list, url.Values{"include_ended": {"true"}, "limit": {"1"}}, nil, nil) == nil
 }
 
 type invitationAcceptCommand struct {

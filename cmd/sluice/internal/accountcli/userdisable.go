@@ -2,14 +2,11 @@ package accountcli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"net/url"
 
 	"sluice/authapi/operator"
-	"sluice/authapi/web"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
@@ -99,10 +96,7 @@ func findUserToDisable(ctx context.Context, client *adminclient.Client, name str
 	if client.Asks() {
 		var user operator.User
 		err := client.Do(ctx, call.Endpoint, url.Values{"expand": {adminapi.ExpandSellerKeys}}, nil, &user)
-		// A node of 0.11.0 refuses the parameter.
-		if refusal, ok := errors.AsType[*web.AdminProblem](err); !ok || refusal.Status != http.StatusUnprocessableEntity {
-			return user, err
-		}
+		return user, err
 	}
 	return adminclient.Call(ctx, client, call, nil)
 }

@@ -13,7 +13,7 @@ type benchCapacityCommand struct {
 	benchLoadFlags
 	P99      time.Duration `name:"p99" default:"10ms" help:"Highest acceptable 99th percentile of latency."`
 	Need     float64       `placeholder:"N" help:"Estimate how many nodes are needed for N requests a second."`
-	Rounds   int           `aliases:"trials" default:"5" help:"Number of searches for the highest rate (1 to 100). Its older name is --trials."`
+	Rounds   int           `default:"5" help:"Number of searches for the highest rate (1 to 100)."`
 	Duration time.Duration `default:"2s" help:"How long each rate is tried (1s to 1h). Longer runs catch rarer problems."`
 	Warmup   time.Duration `default:"500ms" help:"Unmeasured warm-up before each rate (0s to 10m)."`
 }

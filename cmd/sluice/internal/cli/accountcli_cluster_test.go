@@ -65,7 +65,7 @@ func TestCommands_AtANode(t *testing.T) {
 		{ada, "owner set Team acme --name Acme", 0, `acme \(Acme\)`},
 		{ada, "owner list Team", 0, "Acme"},
 		{ada, "owner show Team acme", 0, "Acme"},
-		{ada, "key delete web", 0, "revoked"},
+		{ada, "key revoke web", 0, "revoked"},
 		{ada, "owner delete Team acme", 0, "deleted"},
 		{ada, "audit --organization Team --since 2020-01-01", 0, "api_key.revoked"},
 		{operator, "cluster figures", 0, "SERIES"},

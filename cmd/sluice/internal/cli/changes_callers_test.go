@@ -82,7 +82,6 @@ func TestChanges_OnlySellersAreWarned(t *testing.T) {
 	}
 
 	const body = `{"name": "k", "expires_at": "SOON", "scopes": ["api-keys:manage"]}`
-	s.says("the command of 0.11.0", s.warnings(s.backend, "POST", "api-keys", body, web.HeaderOwnCall, "1"), inherits, false)
 	backend := *s.warnedNode
 	backend.variables = []string{"SLUICE_URL=" + nodetest.PublicURL(s.member), "SLUICE_API_KEY=" + s.backend}
 	backend.warns("key create k --scope api-keys:manage", inherits)

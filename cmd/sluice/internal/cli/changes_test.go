@@ -256,7 +256,7 @@ func changeCommands(t *testing.T) map[string]*kong.Node {
 	for _, command := range parser.Model.Leaves(false) {
 		name := strings.TrimPrefix(command.FullPath(), "sluice ")
 		group, _, _ := strings.Cut(name, " ")
-		if changeCases[group] != nil && !slices.Contains(changeNothing, name) && !slices.Contains(otherNames, name) {
+		if changeCases[group] != nil && !slices.Contains(changeNothing, name) {
 			commands[name] = command
 		}
 	}

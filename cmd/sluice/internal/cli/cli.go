@@ -74,10 +74,9 @@ type commandLine struct {
 	Owner   accountcli.OwnerCommand   `cmd:"" group:"customers" help:"Manage customers: plans, billing days and overrides."`
 	Balance accountcli.BalanceCommand `cmd:"" group:"customers" help:"Manage prepaid balances and their grants."`
 
-	Policy   limitcli.SettingsCommand `cmd:"" group:"limits" hidden:"" help:"Another name for 'sluice settings'."`
-	Requests requestcli.Command       `cmd:"" group:"limits" help:"Show the latest requests of all nodes."`
-	Limits   limitcli.LimitsCommand   `cmd:"" group:"limits" help:"Explain or reset the counters of rate limits."`
-	Block    limitcli.BlockCommand    `cmd:"" group:"limits" help:"Block addresses and networks."`
+	Requests requestcli.Command     `cmd:"" group:"limits" help:"Show the latest requests of all nodes."`
+	Limits   limitcli.LimitsCommand `cmd:"" group:"limits" help:"Explain or reset the counters of rate limits."`
+	Block    limitcli.BlockCommand  `cmd:"" group:"limits" help:"Block addresses and networks."`
 
 	User       accountcli.UserCommand       `cmd:"" group:"accounts" help:"Manage users."`
 	Org        accountcli.OrgCommand        `cmd:"" group:"accounts" help:"Manage organizations."`

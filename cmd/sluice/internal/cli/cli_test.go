@@ -35,7 +35,6 @@ func TestRun_ExitCodes(t *testing.T) {
 		{[]string{"--help"}, cli.ExitDone, "\n    KEY=$(sluice key create first --scope triggers:read --admin localhost:8110)\n    curl ", ""},
 		{[]string{"help", "key"}, cli.ExitDone, "Commands:\n  key create ", ""},
 		{[]string{"key", "help", "rotate"}, cli.ExitDone, "--grace", ""},
-		{[]string{"policy", "--help"}, cli.ExitDone, "policy apply", ""},
 		{[]string{"help", "kye"}, cli.ExitUsage, "", `no command "kye"`},
 		{[]string{"key", "lsit"}, cli.ExitUsage, "", "did you mean list?\nIts commands are: create, list,"},
 		{[]string{"status"}, cli.ExitUsage, "", "did you mean `sluice cluster status` or `sluice secret status`?"},
@@ -77,9 +76,9 @@ func TestInput_RefusedBeforeTheCall(t *testing.T) {
 		text, want string
 		words      []string // FILE stands for the file
 	}{
-		{"plans.a.limit = 1\nname = \"M\xfcller\"\n", "FILE:2:10: it is not UTF-8", []string{"policy", "apply", "--yes", "FILE"}},
-		{"name = \"M\xfcller\"\n", "FILE:1:10: it is not UTF-8", []string{"policy", "diff", "FILE"}},
-		{"\xff\xfen\x00", "FILE: it is UTF-16", []string{"policy", "diff", "FILE"}},
+		{"plans.a.limit = 1\nname = \"M\xfcller\"\n", "FILE:2:10: it is not UTF-8", []string{"settings", "apply", "--yes", "FILE"}},
+		{"name = \"M\xfcller\"\n", "FILE:1:10: it is not UTF-8", []string{"settings", "diff", "FILE"}},
+		{"\xff\xfen\x00", "FILE: it is UTF-16", []string{"settings", "diff", "FILE"}},
 		{"\xff\xfes\x00", "FILE: it is UTF-16", []string{"cluster", "keyring", "install", "--key-file", "FILE"}},
 		{"[{}]", "jq -c '.[]' FILE", []string{"import", "FILE"}},
 		{"a,b\n", "FILE: it is CSV", []string{"import", "FILE"}},

@@ -73,13 +73,6 @@ func TestClusterStatus_OneLineForEachCause(t *testing.T) {
 	if code != cli.ExitFailed || !strings.Contains(stderr, "1 thing is wrong") {
 		t.Errorf("got code %d and %q, want a failure with 1 thing wrong", code, stderr)
 	}
-
-	status.Causes = nil // as from a node of 0.6.0
-	stdout, stderr, code = clitest.Run(t, nil, "cluster", "status", "--admin", address)
-	want := "! a share is out of reach\n! nod_a (one): does not answer\n! nod_a (one): is not in the roster\n"
-	if code != cli.ExitFailed || !strings.Contains(stdout, want) {
-		t.Errorf("got code %d, %s%s; want a failure and\n%s", code, stdout, stderr, want)
-	}
 }
 
 // What `cluster add` prints is a configuration, with all that a new node needs beside its addresses and the secrets.
@@ -211,27 +204,6 @@ func TestStatus_SaysWhenTheLevelRises(t *testing.T) {
 			Args: []string{"cluster", "status"}, Call: "GET /v1/cluster ", Answer: `{"level":5,` + fields + `}`,
 			Stdout: "upgrade: the level rises from 5 to 6 " + when + "; after that, no node can go back\n",
 		}})
-	}
-}
-
-func TestStatus_NamesReleases(t *testing.T) {
-	t.Parallel()
-	for node, want := range map[string]string{
-		`"version":"0.1.0-dev","level":2`: "0.2.0", `"version":"0.1.0-dev+abc","level":4`: "0.4.0+abc", `"version":"0.5.1","level":5`: "0.5.1",
-	} {
-		clitest.CheckExchanges(t, []clitest.Exchange{
-			{Args: []string{"cluster", "status"}, Call: "GET /v1/cluster ", Answer: `{"nodes":[{` + node + `}]}`, Stdout: " " + want + "\n"},
-		})
-	}
-}
-
-func TestStatus_NamesReleasesOfNodesThatAreDown(t *testing.T) {
-	t.Parallel()
-	for _, tt := range []struct{ level, version, want string }{
-		{"4", "0.1.0-dev", "0.4.0"}, {"4", "0.1.0-dev+abc", "0.4.0+abc"}, {"3", "0.1.0-dev", "0.3.0..0.4.0"}, {"3", "0.5.0", "0.5.0"},
-	} {
-		clitest.CheckExchanges(t, []clitest.Exchange{{Args: []string{"cluster", "status"}, Call: "GET /v1/cluster ",
-			Answer: fmt.Sprintf(`{"level":%s,"nodes":[{"version":%q}]}`, tt.level, tt.version), Stdout: " " + tt.want + "\n"}})
 	}
 }
 

@@ -30,9 +30,6 @@ var changeNothing = []string{
 	"settings show", "token check", "token revoked", "user list", "user show", "version", "webhook list", "why",
 }
 
-// otherNames are the hidden commands that share their code with another.
-var otherNames = []string{"policy", "key delete"}
-
 // harmlessEverywhere are the flags that select nothing, in any command. They choose whom to call, or say why.
 var harmlessEverywhere = []string{"--admin", "--admin-ca", "--admin-cert", "--admin-key", "--config", "--url", "--output", "--note"}
 
@@ -126,7 +123,7 @@ func TestEmptyValues_WidenNoCommand(t *testing.T) {
 		covers := func(entry string) bool { return strings.HasPrefix(name+" ", entry+" ") }
 		entry, changes := changing[name]
 		if !changes {
-			if !slices.ContainsFunc(changeNothing, covers) && !slices.ContainsFunc(otherNames, covers) {
+			if !slices.ContainsFunc(changeNothing, covers) {
 				t.Errorf("`%s` is not classified: add it to changing or to changeNothing", name)
 			}
 			continue

@@ -155,7 +155,7 @@ func TestPolicy(t *testing.T) {
 			t.Errorf("%s: code %d, changed %q\n%s\n%s", test.args, code, did, stdout.String(), stderr.String())
 		}
 	}
-	stdout, stderr, code := clitest.Run(t, nil, "policy", "apply", "--yes", "--output", "json", "--admin", address, file("new"))
+	stdout, stderr, code := clitest.Run(t, nil, "settings", "apply", "--yes", "--output", "json", "--admin", address, file("new"))
 	var out adminapi.SettingsApplied
 	if err := json.Unmarshal([]byte(stdout), &out); err != nil || code != cli.ExitDone || !out.Applied || out.Version != 5 || stderr != planned {
 		t.Errorf("code %d, %v: %s\n%s", code, err, stdout, stderr)

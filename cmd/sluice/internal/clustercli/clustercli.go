@@ -53,30 +53,13 @@ func (c *clusterStatusCommand) Run(ctx context.Context, env shell.Env) error {
 	if err != nil {
 		return err
 	}
-	for i, n := range status.Nodes {
-		status.Nodes[i].Version = n.Release(status.Level) // the node that answers may be an older one itself
-	}
 	if err := c.Print(env, status, func(w io.Writer) error { return writeClusterStatus(w, status) }); err != nil {
 		return err
 	}
-	if wrong := len(causesOf(status)); wrong > 0 {
+	if wrong := len(status.Causes); wrong > 0 {
 		return wrongThings(wrong)
 	}
 	return nil
-}
-
-// causesOf returns a line for each thing that is wrong. A node of 0.6.0 or earlier names no causes, so each of its problems counts.
-func causesOf(s adminapi.ClusterStatus) []string {
-	if s.Causes != nil {
-		return s.Causes
-	}
-	lines := slices.Clone(s.Problems)
-	for _, n := range s.Nodes {
-		for _, p := range n.Problems {
-			lines = append(lines, fmt.Sprintf("%s (%s): %s", n.ID, shell.OrDash(n.Name), p))
-		}
-	}
-	return lines
 }
 
 func wrongThings(n int) error {
@@ -126,13 +109,8 @@ func writeClusterStatus(w io.Writer, s adminapi.ClusterStatus) error {
 	for _, d := range s.Domains {
 		fmt.Fprintln(w, nodecli.DomainLine(d))
 	}
-	for _, cause := range causesOf(s) {
+	for _, cause := range s.Causes {
 		fmt.Fprintf(w, "! %s\n", cause)
-	}
-	if s.Shortfalls == nil { // the node runs an earlier release, whose problems leave these out
-		for _, idle := range s.IdleShares {
-			fmt.Fprintf(w, "! until %s, nodes that are gone hold %d %% of %s\n", idle.Until.Format(time.RFC3339), idle.Percent, strings.Join(idle.Limits, ", "))
-		}
 	}
 	for _, warning := range s.Warnings {
 		fmt.Fprintf(w, "warning: %s\n", warning)

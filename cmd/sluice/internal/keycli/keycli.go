@@ -39,7 +39,6 @@ type Command struct {
 	Reinstate keyReinstateCommand `cmd:"" help:"Undo the revocation of an API key, or of all keys of an organization, within seven days (operators)."`
 
 	SetLimit keySetLimitCommand `cmd:"" help:"Give an API key its own limit, which may be above its plan (operators)."`
-	Delete   keyRevokeCommand   `cmd:"" hidden:"" help:"Another name for 'sluice key revoke'."`
 	Names    keyNamesCommand    `cmd:"" hidden:"" help:"Print names and ids for shell completion."`
 }
 

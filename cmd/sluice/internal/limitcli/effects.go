@@ -5,10 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 
 	"sluice/authapi/effects"
-	"sluice/authapi/web"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/preview"
 	"sluice/cmd/sluice/internal/shell"
@@ -73,11 +71,7 @@ func (c *settingsEffectsCommand) computeHere(ctx context.Context, env shell.Env,
 func (c *settingsEffectsCommand) askNode(ctx context.Context, env shell.Env, check adminapi.SettingsCheck) (rows []effects.Effect, incomplete, err error) {
 	const cure = "save the settings with `sluice settings show`, and run `sluice settings effects FILE --config NODE.toml`"
 	plan, err := adminclient.Fetch(ctx, &c.Flags, env, adminclient.NewRequest(adminapi.CheckSettings, check, adminclient.DefaultTimeout))
-	refusal, refused := errors.AsType[*web.AdminProblem](err)
-	switch {
-	case refused && strings.Contains(refusal.Detail, `"all"`), err == nil && plan.Effects == nil:
-		return nil, nil, errors.New("the node runs an earlier release, which computes no effects: " + cure)
-	case plan.EffectsPartial:
+	if plan.EffectsPartial {
 		incomplete = errors.New("the node has not finished it in time, or its log has the cause: " + cure)
 	}
 	return plan.Effects, incomplete, err

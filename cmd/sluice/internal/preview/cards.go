@@ -59,9 +59,6 @@ type text struct {
 }
 
 func blocksOf(rows []effects.Effect) (blocks []block) {
-	if len(rows) > 0 && !slices.ContainsFunc(rows, func(e effects.Effect) bool { return e.Heading != "" }) {
-		return []block{earlierRows(rows)}
-	}
 	rows = slices.DeleteFunc(slices.Clone(rows), func(e effects.Effect) bool { return e.Line == nil })
 	slices.SortStableFunc(rows, func(a, b effects.Effect) int { return a.Line.Order - b.Line.Order })
 	for i, row := range rows {
@@ -75,18 +72,6 @@ func blocksOf(rows []effects.Effect) (blocks []block) {
 		blocks[len(blocks)-1].add(section, row.Line)
 	}
 	return blocks
-}
-
-// earlierRows returns the rows of a node of 0.13.0. They have no headings, and those that open come first.
-func earlierRows(rows []effects.Effect) (b block) {
-	for _, opens := range []bool{false, true} {
-		for _, row := range rows {
-			if opens == (row.Kind == effects.Opens) {
-				b = append(b, text{fmt.Sprintf("%-8s%s", row.Kind, row.Text), 8})
-			}
-		}
-	}
-	return b
 }
 
 // add adds a line. section is "" if the line before has the same.

@@ -4,17 +4,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"unicode/utf8"
 
 	"github.com/google/go-cmp/cmp"
 
-	"sluice/authapi/effects"
 	"sluice/cmd/sluice/internal/preview"
 	"sluice/cmd/sluice/internal/shell"
-	"sluice/node/adminapi"
 	"sluice/node/config"
 )
 
@@ -151,19 +148,5 @@ func TestWriteEffects_BreaksEvenALongWord(t *testing.T) {
 	got := shown(t, company, strings.Replace(company, `"/api/export"`, `"/api`+path+`"`, 1))
 	if joined := strings.ReplaceAll(strings.Join(got, ""), " ", ""); !strings.Contains(joined, path) {
 		t.Error("the path is cut short")
-	}
-}
-
-// A node of 0.13.0 sends rows without a heading, and those that open come first.
-func TestWrite_RowsOfAnEarlierNode(t *testing.T) {
-	t.Parallel()
-	value := "1"
-	plan := adminapi.SettingsPlan{Version: 3, Changes: []adminapi.SettingChange{{Key: "a", To: &value}}, Notes: []string{"visitors get in"}}
-	plan.Effects = append([]effects.Effect{{Kind: effects.Opens, Text: "visitors get in"}}, slices.Repeat([]effects.Effect{{Kind: effects.Closes, Text: "less"}}, 30)...)
-	var out strings.Builder
-	preview.Write(&out, shell.Env{}, &plan)
-	want := "against version 3:\n+ a = 1\n\n" + strings.Repeat("closes  less\n", 30) + "opens   visitors get in\n"
-	if diff := cmp.Diff(want, out.String()); diff != "" {
-		t.Errorf("(-want +got):\n%s", diff)
 	}
 }

@@ -178,7 +178,7 @@ func TestOIDCProvider_Long(t *testing.T) {
 		if err := os.WriteFile(file, []byte("auth.issuers = "+entry(more)), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		p.c.Operate(t, 1, "policy", "apply", file, "--yes", "--prune")
+		p.c.Operate(t, 1, "settings", "apply", file, "--yes", "--prune")
 	}
 
 	for n, alg := range oidcAlgorithms {

@@ -223,7 +223,7 @@ func quotasLoweredLimit(t *testing.T) {
 	}
 	file := filepath.Join(t.TempDir(), "lower.toml")
 	harness.WriteExample(t, file, strings.Join(policies, "\n"))
-	s.Run(1, "policy", "apply", file, "--yes", "--prune")
+	s.Run(1, "settings", "apply", file, "--yes", "--prune")
 	s.Each(slices.Concat(spread, sticky), func(m *harness.Meter) error {
 		if m.By == "key" {
 			res, err := harness.Send(s.URLs[0], harness.Request{

@@ -132,7 +132,7 @@ func openArchive(t *testing.T, release string) *harness.Cluster {
 
 	before := c.Status(t, 1).Level
 	if keys.Level < state.Level5 {
-		c.Operate(t, 1, "policy", "apply", level5Settings(t), "--yes", "--prune")
+		c.Operate(t, 1, "settings", "apply", level5Settings(t), "--yes", "--prune")
 	} else {
 		if err := raiseLevel(t, embedNodes(t, c, 1)); err != nil {
 			t.Fatal(err)

@@ -140,7 +140,6 @@ func (a *Collector) Collect(ctx context.Context) (adminapi.ClusterStatus, error)
 			until := unixMillis(from).Format(time.TimeOnly + " MST")
 			v.report(m.ID, codeNoShare, fmt.Sprintf("has no base share until %s: wait until then before you stop another node", until))
 		}
-		node.Version = node.Release(s.Level)
 		s.Nodes = append(s.Nodes, node)
 	}
 	slices.SortFunc(s.Nodes, func(a, b adminapi.NodeStatus) int { return strings.Compare(a.ID, b.ID) })

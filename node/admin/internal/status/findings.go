@@ -29,21 +29,15 @@ const (
 	maxFindingsReply    = 512 << 10
 )
 
-// findings is what one member reports. Keys are on the wire between versions: never reuse a number.
+// findings is what one member reports. Keys are on the wire between versions: never reuse a number, such as 3 to 5, 21 and 22.
 type findings struct {
 	Upstreams []failingUpstream `cbor:"1,keyasint,omitempty"`
 	// Hidden has the sections of the member's configuration that were edited in vain, because live settings replace them.
 	Hidden []string `cbor:"2,keyasint,omitempty"`
-	// Warnings has the subjects of the warnings about traffic, by code. Releases up to 0.12.0 have only the next four fields.
-	Warnings          map[string][]string `cbor:"6,keyasint,omitempty"`
-	ProxyMistakes     []string            `cbor:"3,keyasint,omitempty"`
-	MisdirectedCalls  bool                `cbor:"4,keyasint,omitempty"`
-	RefusedPreflights []string            `cbor:"5,keyasint,omitempty"`
-	OuterProxies      []string            `cbor:"21,keyasint,omitempty"`
+	// Warnings has the subjects of the warnings about traffic, by code.
+	Warnings map[string][]string `cbor:"6,keyasint,omitempty"`
 	// Outages has problems with the codes in problem.Outages, or with those of a later release.
 	Outages problem.List `cbor:"20,keyasint,omitempty"`
-	// JudgesCluster is always true. Only 0.11.0 reads it.
-	JudgesCluster bool `cbor:"22,keyasint,omitempty"`
 	// Mail is nil if the member sends no mail.
 	Mail *mailFindings `cbor:"30,keyasint,omitempty"`
 	// Domains is empty without [http.acme].
@@ -53,9 +47,9 @@ type findings struct {
 	// SettingsDigest and SectionDigests are the results of settings.Live.Digests.
 	SettingsDigest string            `cbor:"50,keyasint,omitempty"`
 	SectionDigests map[string]string `cbor:"51,keyasint,omitempty"`
-	// AccessDigests is the result of settings.Live.AccessDigests. Releases up to 0.11.0 omit it.
+	// AccessDigests is the result of settings.Live.AccessDigests.
 	AccessDigests map[string]string `cbor:"52,keyasint,omitempty"`
-	// Issuers has all other issuers. Releases up to 0.14.0 omit it.
+	// Issuers has all other issuers.
 	Issuers []issuerKeys `cbor:"60,keyasint,omitempty"`
 }
 
@@ -95,7 +89,7 @@ func (a *Inspector) serveFindings(context.Context, string, struct{}) (findings, 
 	if api == nil {
 		return findings{}, state.ErrUnavailable
 	}
-	found := findings{Hidden: a.settings.HiddenSections(), Outages: a.outages(), JudgesCluster: true}
+	found := findings{Hidden: a.settings.HiddenSections(), Outages: a.outages()}
 	found.setWarnings(api)
 	found.Mail, found.Domains = a.mailFindings(), a.domains.Status()
 	found.Issuers = issuerFindings(api.Issuers())

@@ -25,24 +25,6 @@ func (f *findings) setWarnings(api *authapi.Server) {
 			}
 		}
 	}
-	f.ProxyMistakes, f.MisdirectedCalls = api.ProxyMistakes(), api.MisdirectedCalls()
-	f.RefusedPreflights, f.OuterProxies = f.Warnings[warning.RefusedPreflight.Code], f.Warnings[warning.OuterProxy.Code]
-}
-
-// subjects is [warning.Recorder.Subjects] for a member of any release.
-func (f findings) subjects(kind *warning.Kind) []string {
-	beginsCure := func(older string) bool { return strings.HasPrefix(kind.Cure, older) }
-	switch {
-	case kind == warning.RefusedPreflight && f.RefusedPreflights != nil:
-		return f.RefusedPreflights
-	case kind == warning.OuterProxy && f.OuterProxies != nil:
-		return f.OuterProxies
-	case kind == warning.WrongHeader && slices.Equal(f.Warnings[kind.Code], []string{""}): // 0.14.0 names no address
-		return []string{"see the log"}
-	case kind == warning.MisdirectedCall && f.MisdirectedCalls, slices.ContainsFunc(f.ProxyMistakes, beginsCure):
-		return []string{""}
-	}
-	return f.Warnings[kind.Code]
 }
 
 // trafficWarnings returns one text for each kind of warning that members report.
@@ -50,7 +32,7 @@ func (v survey) trafficWarnings() (texts []string) {
 	for _, kind := range warning.Kinds {
 		var nodes, subjects []string
 		for _, n := range v.Nodes {
-			if found := v.seen[n.ID].found.subjects(kind); found != nil {
+			if found := v.seen[n.ID].found.Warnings[kind.Code]; found != nil {
 				nodes, subjects = append(nodes, nameOf(&n)), append(subjects, found...)
 			}
 		}
@@ -84,7 +66,7 @@ func (a *Inspector) NoteProxies(ctx context.Context, answer *explain.Answer) {
 	for _, kind := range []*warning.Kind{warning.UntrustedBalancer, warning.OuterProxy, warning.WrongHeader} {
 		var addresses []string
 		for _, reply := range replies {
-			addresses = append(addresses, reply.Value.subjects(kind)...)
+			addresses = append(addresses, reply.Value.Warnings[kind.Code]...)
 		}
 		// An address without refusals may be a client behind the proxy, whose refusals are kept under the proxy's address.
 		addresses = slices.DeleteFunc(addresses, func(address string) bool {

@@ -9,16 +9,13 @@ import (
 	"sluice/node/adminapi"
 )
 
-// The node "old" reports as 0.12.0 does.
-func TestTrafficWarnings_JoinNodesOfBothReleases(t *testing.T) {
-	const oldCure = "the sender of the check is not trusted to describe a request: if it is your proxy, add its address to trusted_proxies"
+func TestTrafficWarnings_JoinTheNodes(t *testing.T) {
 	v := survey{
 		ClusterStatus: &adminapi.ClusterStatus{Nodes: []adminapi.NodeStatus{{ID: "new"}, {ID: "old"}, {ID: "sound"}}},
 		seen: map[string]observed{
-			"old": {found: findings{
-				ProxyMistakes: []string{oldCure}, MisdirectedCalls: true,
-				RefusedPreflights: []string{"app"}, OuterProxies: []string{"192.0.2.1", "192.0.2.2", "192.0.2.3"},
-			}},
+			"old": {found: findings{Warnings: map[string][]string{
+				"check_untrusted": {""}, warning.MisdirectedCall.Code: {""}, "preflight_refused": {"app"}, "outer_proxy": {"192.0.2.1", "192.0.2.2", "192.0.2.3"},
+			}}},
 			"new": {found: findings{Warnings: map[string][]string{
 				"check_untrusted": {""}, "preflight_refused": {"app", "shop"}, "outer_proxy": {"192.0.2.4"}, "of_a_later_release": {""},
 			}}},
