@@ -25,8 +25,7 @@ type requestBody struct {
 	bytes []byte // once it has been read
 	err   error  // why it could not be read
 
-	ahead    Ahead
-	tookLong bool // reading ahead did, and the request has not been judged again since
+	reading *reading // nil unless a limit has asked for a value in it
 }
 
 // resume says that the request no longer waits for its body.

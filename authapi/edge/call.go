@@ -14,7 +14,6 @@ import (
 	"sluice/authapi/internal/header"
 	"sluice/authapi/internal/waiting"
 	"sluice/authapi/policy"
-	"sluice/authapi/policy/param"
 	"sluice/authapi/requestlog"
 )
 
@@ -79,9 +78,6 @@ type buffers struct {
 	decoded []byte       // holds the user name and the password of HTTP Basic
 	picker  headerPicker // a local variable would escape to the heap
 	stripe  uint8        // selects the counters that the call writes to
-
-	ahead    []byte // holds a short body that a limit reads
-	document param.Document
 }
 
 // Handler responds to a call. An error becomes problem+json through [web.ProblemOf]. Return a *web.Problem for the client's
@@ -160,15 +156,12 @@ func (c *Call) release() {
 func (c *Call) clear() {
 	decision, delivery, entry := c.decision, c.delivery, c.record.entry
 	headers, scratch, decoded, stripe := c.buf.headers, c.buf.scratch[:0], c.buf.decoded[:0], c.buf.stripe
-	if whole := c.body.ahead.Whole; whole != nil {
-		_ = whole.Close() // it only frees memory
+	if r := c.body.reading; r != nil {
+		r.release()
 	}
 	decision.Reset()
 	entry.Reset()
-	c.buf.document.Reset()
-	ahead, document := c.buf.ahead, c.buf.document
 	*c = Call{}
-	c.buf.ahead, c.buf.document = ahead, document
 	c.decision, c.delivery, c.record.entry = decision, delivery, entry
 	c.buf.headers, c.buf.scratch, c.buf.decoded, c.buf.stripe = headers, scratch, decoded, stripe
 }

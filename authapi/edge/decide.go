@@ -27,7 +27,7 @@ func (s *statedCost) addTo(r *policy.Request) {
 // decide begins the request's decision about limits, and drops an earlier one.
 func (c *Call) decide() *policy.Decision {
 	need := &c.to.need
-	need.Chosen.Own = (*ownHeaders)(c)
+	need.Chosen.Own = (*details)(c)
 	need.Chosen.Assumed = need.Chosen.Assumed || c.edge.auth.sampler != nil
 	r := policy.Request{
 		Route: c.to.target, Sent: need.Route, Methods: need.Methods, Chosen: &need.Chosen, NoBasicLimit: need.NoBasicLimit,
@@ -50,7 +50,6 @@ func (c *Call) decide() *policy.Decision {
 	}
 	if r.Proxied {
 		r.BodyBytes = longestBody(&c.HTTP.Request.Header, need.Route)
-		need.Chosen.Body = (*bodyValues)(c)
 	}
 	if p := c.Principal; p.Method == credential.MethodAPIKey && p.TokenID == "" { // a client can renew a token
 		r.Expires = p.ExpiresAt
@@ -61,8 +60,8 @@ func (c *Call) decide() *policy.Decision {
 
 // take spends what the decision has gathered.
 func (c *Call) take() error {
-	if c.body.tookLong {
-		c.body.tookLong = false
+	if r := c.body.reading; r != nil && r.tookLong {
+		r.tookLong = false
 		c.readClockAgain()
 		return policy.ErrMoved
 	}

@@ -7,18 +7,24 @@ import (
 	"sluice/authapi/web"
 )
 
-// ownHeaders is a Call as [route.OwnHeaders]. A policy thus counts the value that the application gets.
-type ownHeaders Call
+// details is a Call as [route.Details]. A policy thus counts the value that the application gets.
+type details Call
+
+// Query implements [route.Details].
+func (o *details) Query() []byte { return o.described.queryOr(&o.HTTP.Request) }
+
+// Site implements [route.Details].
+func (o *details) Site() []byte { return o.described.site }
 
 // Has implements [route.OwnHeaders].
-func (o *ownHeaders) Has(name string) bool {
+func (o *details) Has(name string) bool {
 	isClaim := func(claim issuer.HeaderName) bool { return web.SameName(claim.Bytes, name) }
 	return web.SameName(headerRealIP, name) || o.edge.identity.Has([]byte(name)) ||
 		slices.ContainsFunc(o.edge.credentials.Issuers().Headers(), isClaim)
 }
 
 // Append implements [route.OwnHeaders].
-func (o *ownHeaders) Append(b []byte, name string) []byte {
+func (o *details) Append(b []byte, name string) []byte {
 	c := (*Call)(o)
 	if c.statedCost.claimedAddr && web.SameName(headerRealIP, name) { // see policy.Request.Claimed
 		b = append(append(b, c.Principal.OrganizationID...), 0)

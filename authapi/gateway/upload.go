@@ -28,7 +28,7 @@ const shortBody = 8 << 10
 func (x *exchange) takeBody(c *edge.Call, out *outgoing) error {
 	in := &c.HTTP.Request
 	switch stream, length := in.BodyStream(), in.Header.ContentLength(); {
-	case stream != nil && (c.Ahead().Complete || len(c.Ahead().Bytes) > 0):
+	case stream != nil && c.Ahead() != nil && (c.Ahead().Complete || len(c.Ahead().Bytes) > 0):
 		x.takeAhead(c, out)
 	case stream == nil:
 		if body := in.Body(); len(body) > 0 {

@@ -124,10 +124,14 @@ type OwnHeaders interface {
 	Append(b []byte, name string) []byte
 }
 
-// Body has the values in a request's body.
-type Body interface {
-	// Value returns the value at a path. The first call may wait for the client. Without must, a long body is not read, and is unclear.
-	Value(path string, must bool) param.Value
+// Details has the parts of a request that few policies need. A Chosen is copied for every request, so it only points to them.
+type Details interface {
+	OwnHeaders
+	// Query and Site are as in Request.
+	Query() []byte
+	Site() []byte
+	// InBody returns the value at a path. The first call may wait for the client. Without must, a long body is not read, and is unclear.
+	InBody(path string, must bool) param.Value
 }
 
 // source says who tells of a request, and so how much of it this node sees.
@@ -141,15 +145,14 @@ const (
 
 // Chosen has the parts of a request that hold its caller's choices. Its bytes are the request's. The zero value has no values.
 type Chosen struct {
-	Own  OwnHeaders // nil for none
-	Body Body       // nil unless the gateway has the request
+	Own Details // nil unless a policy is asked
 	// Assumed means that the request is made up, or repeated from its record. It is taken to meet every condition.
 	Assumed bool
 
-	source                        source
-	host, told, path, query, site []byte // as in Request
-	header                        *header.Request
-	joined                        bool // as in Request
+	source           source
+	host, told, path []byte // as in Request
+	header           *header.Request
+	joined           bool // as in Request
 	// hostMatters means that host has selected the route, or goes to the upstream. Otherwise the application knows only told.
 	hostMatters bool
 	vague       bool // as in place
@@ -159,7 +162,7 @@ type Chosen struct {
 // chosen returns the choices of a request whose path belongs to p.
 func (q *Request) chosen(p *place) Chosen {
 	c := Chosen{host: q.Host, told: q.Told, path: q.Path, header: q.Client, joined: q.Joined, vague: p.vague}
-	c.query, c.site, c.source = q.Query, q.Site, fromClient
+	c.source = fromClient
 	if q.Described {
 		c.source = fromProxy
 	}
@@ -172,7 +175,7 @@ func (q *Request) chosen(p *place) Chosen {
 
 // Choosing returns the choices of a request to r that has this value, and no other. A segment is given as it is in a URL.
 func (r *CompiledRoute) Choosing(what Choice, value string) *Chosen {
-	c := &Chosen{}
+	c := &Chosen{Own: onlyValue{}}
 	switch kind, name := what.Cut(); {
 	case value == "":
 	case kind == ChoiceHost:
@@ -182,10 +185,8 @@ func (r *CompiledRoute) Choosing(what Choice, value string) *Chosen {
 		sent.Set(name, value)
 		c.header = new(header.Request)
 		c.header.Read(&sent)
-	case kind == ChoiceQuery:
-		c.query = []byte(url.Values{name: {value}}.Encode())
-	case kind == ChoiceJSON:
-		c.Body = onlyValue(value)
+	case what.IsParameter():
+		c.Own = onlyValue{name, value}
 	default:
 		path := strings.Replace(cmp.Or(r.withSegment(name), r).Path, "{"+name+"}", value, 1)
 		c.path = []byte(strings.NewReplacer("{", "", "}", "").Replace(path))
@@ -193,15 +194,21 @@ func (r *CompiledRoute) Choosing(what Choice, value string) *Chosen {
 	return c
 }
 
-// onlyValue is a Body that has this text at every path.
-type onlyValue string
+// onlyValue is the Details of a request that has one parameter, in its query and in its body.
+type onlyValue struct{ name, text string }
 
-// Value implements Body.
-func (v onlyValue) Value(string, bool) param.Value { return param.Value{Text: []byte(v), Given: true} }
+func (onlyValue) Has(string) bool                  { return false }
+func (onlyValue) Append(b []byte, _ string) []byte { return b }
+func (onlyValue) Site() []byte                     { return nil }
+func (v onlyValue) Query() []byte                  { return []byte(url.Values{v.name: {v.text}}.Encode()) }
+
+func (v onlyValue) InBody(string, bool) param.Value {
+	return param.Value{Text: []byte(v.text), Given: true}
+}
 
 // Ambiguous returns a problem if the request has more than one value for what, or one that this node cannot see. The application could
 // read one value while another is counted. counted is false if the policy applies to the route of the request as it came, but not to the
-// route that counts it. must is as in [Body]. The problem never quotes a value.
+// route that counts it. must is as in [Details]. The problem never quotes a value.
 func (c *Chosen) Ambiguous(what Choice, counted, must bool) *web.Problem {
 	detail := ""
 	kind, name := what.Cut()
@@ -209,15 +216,15 @@ func (c *Chosen) Ambiguous(what Choice, counted, must bool) *web.Problem {
 	switch {
 	case c.vague && needsRoute:
 		detail = "the path has a broken character before a slash, so it is unclear which limit counts it: encode the path as UTF-8"
-	case kind == ChoiceJSON && c.Body == nil:
+	case kind == ChoiceJSON && c.source != fromClient:
 		return unseen(what, "only the gateway sees a body: send the request through it")
 	case kind == ChoiceJSON:
-		return c.Body.Value(name, must).Unclear
+		return c.Own.InBody(name, must).Unclear
 	case kind == ChoiceQuery && c.source == fromService:
 		return unseen(what, "a service's check has no URL: send the request through the gateway or a proxy")
 	case kind == ChoiceQuery:
 		var room [256]byte
-		return param.InQuery(room[:0], c.query, name).Unclear
+		return param.InQuery(room[:0], c.Own.Query(), name).Unclear
 	case kind == ChoiceHost:
 		detail = c.hostProblem()
 	case kind == ChoiceHeader && !c.isOwn(name):
@@ -250,11 +257,11 @@ func (c *Chosen) value(b []byte, what Choice, r *CompiledRoute) (_ []byte, given
 		value, lines := c.headerValue(name)
 		return append(b, value...), lines > 0
 	case kind == ChoiceQuery:
-		if v := param.InQuery(b, c.query, name); v.Unclear == nil {
+		if v := param.InQuery(b, c.Own.Query(), name); v.Unclear == nil {
 			return v.Text, v.Given
 		}
-	case c.Body != nil && !c.Assumed:
-		v := c.Body.Value(name, false)
+	case !c.Assumed:
+		v := c.Own.InBody(name, false)
 		return append(b, v.Text...), v.Given
 	}
 	return b, len(b) > start

@@ -74,11 +74,11 @@ func (c *Chosen) Meets(condition *Condition, r *CompiledRoute, counted, must boo
 
 // siteProblem returns nil if a condition about the host is the same for the site that a proxy serves as for the client's host.
 func (c *Chosen) siteProblem(condition *Condition, holds bool, buffer *[]byte) *web.Problem {
-	site := HostOnly(c.site)
+	site := HostOnly(c.Own.Site())
 	*buffer = condition.normal((*buffer)[:0], site)
 	switch {
 	case isPattern(site) && patternCovers(site, string(HostOnly(c.askedHost()))):
-	case !oneHost(c.site):
+	case !oneHost(c.Own.Site()):
 		return Unclear("site_mismatch", "a limit depends on the host, and the proxy does not say which site it serves: "+SiteCure)
 	case condition.admits(*buffer, true) != holds:
 		return Unclear("site_mismatch", "a limit tells the request's host from the site that the proxy serves: send the site's name as Host")
