@@ -130,6 +130,14 @@ func openArchive(t *testing.T, release string) *harness.Cluster {
 	undo()
 	c.Operate(t, 1, "user", "create", "newcomer", "newcomer@example.com")
 
+	// Some archives have pending events for a webhook that this configuration lacks. They are kept until the operator decides.
+	if status, _, _ := c.Command(t, 1, "cluster", "status"); strings.Contains(status, "`sluice webhook skip all all`") {
+		c.Operate(t, 1, "webhook", "skip", "all", "all", "--yes")
+		harness.Eventually(t, harness.ReadyWithin, "a clean status", func() error {
+			_, _, err := c.Command(t, 1, "cluster", "status")
+			return err
+		})
+	}
 	before := c.Status(t, 1).Level
 	if keys.Level < state.Level5 {
 		c.Operate(t, 1, "settings", "apply", level5Settings(t), "--yes", "--prune")
