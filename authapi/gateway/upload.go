@@ -28,6 +28,8 @@ const shortBody = 8 << 10
 func (x *exchange) takeBody(c *edge.Call, out *outgoing) error {
 	in := &c.HTTP.Request
 	switch stream, length := in.BodyStream(), in.Header.ContentLength(); {
+	case c.Ahead() != nil && c.Ahead().Whole != nil && !c.Ahead().Complete: // its beginning is lost
+		return c.Ahead().Problem
 	case stream != nil && c.Ahead() != nil && (c.Ahead().Complete || len(c.Ahead().Bytes) > 0):
 		x.takeAhead(c, out)
 	case stream == nil:

@@ -81,7 +81,6 @@ func TestChanges_OnlySellersAreWarned(t *testing.T) {
 		s.says(c[1], s.warnings(s.bob.Token, c[0], c[1], c[2]), c[3], true)
 	}
 
-	const body = `{"name": "k", "expires_at": "SOON", "scopes": ["api-keys:manage"]}`
 	backend := *s.warnedNode
 	backend.variables = []string{"SLUICE_URL=" + nodetest.PublicURL(s.member), "SLUICE_API_KEY=" + s.backend}
 	backend.warns("key create k --scope api-keys:manage", inherits)
