@@ -44,7 +44,7 @@ func TestClusterStatus_TextAndJSON(t *testing.T) {
 	if code != cli.ExitDone || !strings.HasSuffix(stdout, "\nallowances of quotas: 12 on one, 3 on nod_b\nnote: one lost its counts\n") {
 		t.Errorf("code %d, %s\n%s", code, stderr, stdout)
 	}
-	status.Nodes[1].Problems = []string{"does not answer"}
+	status.Nodes[1].Problems, status.Causes = []string{"does not answer"}, []string{"nod_b does not answer"}
 	stdout, stderr, code = clitest.Run(t, nil, "cluster", "status", "--admin", address, "--output", "json")
 	var got adminapi.ClusterStatus
 	if err := json.Unmarshal([]byte(stdout), &got); err != nil || code != cli.ExitFailed || len(got.Nodes) != 2 || !strings.Contains(stderr, "1 thing is wrong") {

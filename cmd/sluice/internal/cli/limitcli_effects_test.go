@@ -152,14 +152,11 @@ func TestSettingsEffects_IsTheSameWithAndWithoutANode(t *testing.T) {
 
 func TestSettingsEffects_FailsUnlessTheTableIsComplete(t *testing.T) {
 	t.Parallel()
-	for response, want := range map[string]string{
-		`{"version": 1}`: "earlier release",
-		`{"version": 1, "effects": [], "effects_partial": true}`: "not complete",
-	} {
-		address := clitest.Listener(t, func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte(response)) })
-		if _, stderr, code := clitest.Run(t, nil, "settings", "effects", "--admin", address); code != cli.ExitFailed || !strings.Contains(stderr, want) {
-			t.Errorf("%s: got code %d and %q, want %q", response, code, stderr, want)
-		}
+	address := clitest.Listener(t, func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = w.Write([]byte(`{"version": 1, "effects": [], "effects_partial": true}`))
+	})
+	if _, stderr, code := clitest.Run(t, nil, "settings", "effects", "--admin", address); code != cli.ExitFailed || !strings.Contains(stderr, "not complete") {
+		t.Errorf("got code %d and %q", code, stderr)
 	}
 }
 

@@ -142,7 +142,7 @@ func TestPolicy(t *testing.T) {
 		{args: "rollback two --yes", code: cli.ExitUsage, stderr: "two"},
 	} {
 		var stdout, stderr bytes.Buffer
-		args := append([]string{"policy"}, strings.Fields(test.args)...)
+		args := append([]string{"settings"}, strings.Fields(test.args)...)
 		code := cli.Run(context.Background(), append(args, "--admin", address), shell.Env{
 			Stdin: strings.NewReader(test.stdin), Terminal: test.terminal, Stdout: &stdout, Stderr: &stderr,
 		})
