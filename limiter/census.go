@@ -1,17 +1,20 @@
 package limiter
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"time"
 
 	"sluice/limiter/durable"
+	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/tokenbucket"
 )
 
-// MaxCensus is the maximum length in bytes of the result of [Limiter.Census].
-const MaxCensus = tokenbucket.MaxSummary
+// MaxCensus is the maximum length in bytes of the result of [Limiter.Census] or [Limiter.Switched].
+const MaxCensus = tokenbucket.MaxSummary + binary.MaxVarintLen64
 
 // Census returns this node's spend summary, which says when the node last spent from its token buckets. The summary is the input
 // for another node's TakeCensus or StoreCensus. Census returns nil if the node keeps no files.
@@ -46,6 +49,43 @@ func (l *Limiter) TakeCensus(ask func(add func(node string, census []byte))) boo
 	})
 	defer l.wakeGossip()
 	return l.ledger.Tokens.Evidence.EndSummary(l.instant(), summary, running)
+}
+
+// switchPoll is the pause of a request that waits for [Limiter.Switch].
+const switchPoll = 2 * time.Millisecond
+
+// Switched returns a summary of this node's token buckets for another node's Switch. It returns nil unless the roster with this log
+// index has just begun on this node.
+func (l *Limiter) Switched(roster uint64) []byte {
+	if summary := l.ledger.Tokens.SwitchSummary(l.instant(), roster); summary != nil {
+		return tokenbucket.EncodeSwitch(summary)
+	}
+	return nil
+}
+
+// Switch moves the token buckets that are not in use to their new holders, and reports whether it has. Call it once, as soon as the
+// roster with this log index begins. The function ask must pass the other nodes' results of Switched to add, one at a time.
+func (l *Limiter) Switch(roster uint64, ask func(add func(node string, summary []byte))) bool {
+	summary, running := l.ledger.Tokens.SwitchSummary(l.instant(), roster), []string{l.cfg.NodeID}
+	if summary != nil {
+		ask(func(node string, b []byte) {
+			if answer := tokenbucket.DecodeSwitch(b); answer != nil && answer.Nodes[0] == node {
+				summary.Merge(answer)
+				running = append(running, node)
+			}
+		})
+	}
+	return l.ledger.Tokens.EndSwitch(l.instant(), roster, summary, running)
+}
+
+// awaitsSwitch reports whether one of the charges must wait for Switch.
+func (l *Limiter) awaitsSwitch(charges []Charge, t rule.Instant) bool {
+	for i := range charges {
+		if rl := &charges[i].Rule; rl.Algorithm == TokenBucket && l.ledger.Tokens.AwaitsSwitch(rl, t) {
+			return true
+		}
+	}
+	return false
 }
 
 // StoreCensus durably stores a leaving node's summary of when it last spent from its token buckets. The parameter leaver is that

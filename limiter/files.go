@@ -67,6 +67,11 @@ func (l *Limiter) loadFiles(lc *table.Config, fresh bool) error {
 	lc.Boot, _ = table.BootWords(l.shutdown.Name)
 	var err error
 	unproven := clock.Unproven(lc.Past, lc.Boot)
+	// LoadRecords replaces the file of another boot. What has reached the disk was spent all the same.
+	lc.Salvaged, err = table.SalvageOtherBoot(l.cfg.Dir, l.shutdown.Name)
+	if err != nil {
+		return fmt.Errorf("open records: %w", err)
+	}
 	lc.Records, lc.Restored, lc.LostThrough, err = table.LoadRecords(l.cfg.Dir, l.cfg.MaxBuckets, l.shutdown.Name, unproven)
 	if err != nil {
 		return err
@@ -146,7 +151,7 @@ func (l *Limiter) highWaterLoop() {
 				l.log.Info("mark is raised again")
 			}
 		}
-		if err = l.growRecords(); err != nil && !full {
+		if err = errors.Join(l.growRecords(), l.standIns.growRecords()); err != nil && !full {
 			l.log.Warn("no disk space for more records; buckets without a record lose their share at a restart", "error", err)
 		}
 		full = err != nil

@@ -17,10 +17,11 @@
 //   - The replicated state: [State], [Roster], [Reset], [Leave], [Limiter.SetState].
 //   - Packets: [Transport], [MaxPacket], [PacketNumber], [PacketSender], [Limiter.Receive].
 //   - Leaving: [Limiter.Leave], [Limiter.Leaving], [Bequest], [Limiter.WriteBequest], [Limiter.StoreBequest].
-//   - Lost shares: [Loss], [Mark], [Limiter.Losses], [Shortfall], [Limiter.Shortfalls], [Holding].
+//   - Lost shares: [Loss], [Mark], [Limiter.Losses], [Shortfall], [Limiter.Shortfalls], [Holding], [Limiter.HeardOf], [Limiter.Learn].
 //   - Serving in doubt: [Doubt], [Limiter.Doubt], [Debit], [Receipt], [Limiter.ApplyDebit].
 //   - Restarts: [StandIn], [StandIns], [Limiter.StandIns].
-//   - Token buckets under a new roster: [Limiter.TakeCensus], [Limiter.Census], [Limiter.StoreCensus], [MaxCensus].
+//   - Token buckets under a new roster: [Limiter.TakeCensus], [Limiter.Census], [Limiter.StoreCensus], [MaxCensus],
+//     [Limiter.Switch], [Limiter.Switched].
 //   - Quotas: [QuotaID], [QuotaOf], [Limiter.Quotas], [Limiter.QuotaLog], [QuotaLog].
 //   - Pledges: [Pledge], [Limiter.ResumePledges], [Limiter.NextPledges], [Limiter.Pledged], [Limiter.MayInherit],
 //     [Limiter.StorePledges].
@@ -176,7 +177,7 @@ func (l *Limiter) Bucket(policy string, rl Rule, subject []byte) BucketID {
 //
 // Take waits only if the peers have reported enough spare units for the request to pass. It normally waits for at most 18 ms, or
 // for nine round trips on a slow network. In three cases it can wait up to half a second: a live peer's reply is overdue,
-// borrowed tokens keep arriving, or this node has no share in the window.
+// borrowed tokens keep arriving, or this node has no share in the window. A small burst also waits while a new roster moves it.
 //
 // For a quota, Take waits if this node's allowance is too small: for one commit of the log, and at most for 1.5 s.
 func (l *Limiter) Take(charges []Charge, verdicts []Verdict) Outcome {
@@ -227,6 +228,13 @@ func (l *Limiter) take(charges []Charge, verdicts []Verdict, mayWait bool) (outc
 // takeShares is like take, but spends only the shares that the ledger can reach.
 func (l *Limiter) takeShares(charges []Charge, verdicts []Verdict, mayWait bool) (outcome Outcome, wouldWait bool) {
 	t := l.instant()
+	for l.awaitsSwitch(charges, t) {
+		if !mayWait {
+			return Refused, true
+		}
+		time.Sleep(switchPoll)
+		t = l.instant()
+	}
 	if !l.ledger.History.Load().Allows(t.Millis) {
 		l.wakeHighWater()
 	}

@@ -23,6 +23,22 @@ const ReasonUnreachable = rule.ReasonUnreachable
 // SetState, and commit the result to the log. Until then, the shares count as lost, but no other node knows why.
 func (l *Limiter) Losses() []Loss { return l.ledger.Losses(l.instant()) }
 
+// Incarnation returns the number of this process.
+func (l *Limiter) Incarnation() uint64 { return l.ledger.Inc }
+
+// HeardOf returns what this node has heard of another node's spending, for Learn on the node that holds its share. incarnation is
+// that node's number. The result has not much more than maxBytes.
+func (l *Limiter) HeardOf(node string, incarnation uint64, maxBytes int) []byte {
+	return l.ledger.HeardOf(l.instant(), node, incarnation, maxBytes)
+}
+
+// Learn subtracts a result of HeardOf from the share that a restore gives back. The node is this one, or a removed node whose share it
+// has inherited. Call Learn before the loss is in the log, and from one goroutine at a time.
+func (l *Limiter) Learn(node string, heard []byte) {
+	l.ledger.Learn(l.instant(), node, heard)
+	l.wakeGossip()
+}
+
 // Shortfalls returns the parts of a limit that clients cannot use now, because they are lost or their node is silent. See
 // [State.Shortfalls].
 func (l *Limiter) Shortfalls(rl Rule) []Shortfall {

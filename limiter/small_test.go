@@ -26,15 +26,18 @@ func TestSmallLimits_MissingNodeCostsAThird(t *testing.T) {
 				c.kill(t, 2)
 				for _, algorithm := range []Algorithm{FixedWindow, SlidingWindow, TokenBucket} {
 					for units := int64(1); units <= 3; units++ {
-						// A stand-in does not lend from a window of five minutes.
 						rl := Rule{Limit: units, Window: 300, Algorithm: algorithm}
 						if algorithm == TokenBucket {
 							rl.Burst = units
 						}
-						wantMostPass(t, c, rl, units)
+						percent := int64(60)
+						if missing == "stopped" && algorithm != TokenBucket {
+							percent = 100 // the stand-in lends the share
+						}
+						wantToPass(t, c, rl, units, percent)
 					}
 				}
-				wantMostPass(t, c, Rule{Limit: 10, Window: 1, Algorithm: TokenBucket, Burst: 1}, 1)
+				wantToPass(t, c, Rule{Limit: 10, Window: 1, Algorithm: TokenBucket, Burst: 1}, 1, 60)
 			})
 		})
 	}
@@ -44,12 +47,16 @@ func TestSmallLimits_MissingNodeCostsAThird(t *testing.T) {
 func (c *testCluster) stopWithStandIn(t *testing.T, node, standIn int) {
 	t.Helper()
 	s := c.node(node).StandIns()
-	in := StandIn{Node: c.names[node], Incarnation: s.Incarnation(), Holder: c.names[standIn], UntilMillis: c.state.HorizonMillis}
+	long, err := s.Check()
+	if err != nil {
+		t.Fatal(err)
+	}
+	in := StandIn{Node: c.names[node], Incarnation: c.node(node).Incarnation(), Holder: c.names[standIn], UntilMillis: c.state.HorizonMillis, Long: long}
 	c.state.StandIns = []StandIn{in}
 	for i := range c.names {
 		c.node(i).SetState(c.state)
 	}
-	shares, err := s.Give(in.UntilMillis)
+	shares, err := s.Give(in)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,8 +66,8 @@ func (c *testCluster) stopWithStandIn(t *testing.T, node, standIn int) {
 	time.Sleep(100 * time.Millisecond)
 }
 
-// wantMostPass sends one request for each of some new clients to the nodes 0 and 1.
-func wantMostPass(t *testing.T, c *testCluster, rl Rule, cost int64) {
+// wantToPass sends one request for each of some new clients to the nodes 0 and 1. At least the given percentage must pass.
+func wantToPass(t *testing.T, c *testCluster, rl Rule, cost, percent int64) {
 	t.Helper()
 	const clients = 150
 	var passed atomic.Int64
@@ -73,7 +80,7 @@ func wantMostPass(t *testing.T, c *testCluster, rl Rule, cost int64) {
 		})
 	}
 	wg.Wait()
-	if got := passed.Load(); got*100 < clients*60 {
-		t.Errorf("%+v, cost %d: %d of %d new clients pass, want at least 60 %%", rl, cost, got, clients)
+	if got := passed.Load(); got*100 < clients*percent {
+		t.Errorf("%+v, cost %d: %d of %d new clients pass, want at least %d %%", rl, cost, got, clients, percent)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -30,8 +31,8 @@ const (
 // StandIn says which node lends the shares of a stopped node. See [StandIns].
 type StandIn = rule.StandIn
 
-// StandIns keeps the shares of windows of up to a minute in use while their node restarts. This includes token buckets. The node
-// gives the shares to another node, its stand-in, which lends from them until the node takes them back.
+// StandIns keeps a node's shares in use while it restarts. The node gives them to another node, its stand-in, which lends from them
+// until the node takes them back. [StandIn.Moves] says which shares move.
 //
 // The caller carries the shares as bytes, and must deliver them at most once. It also commits a [StandIn] to the log, which tells
 // the peers where to ask. All methods are safe for concurrent use.
@@ -46,6 +47,8 @@ type StandIns struct {
 	unknown  bool       // true until the first state, if the node has lost its files
 	unopened [][]byte   // the shares that an earlier process held, until the first state
 	own      []byte     // this node's own shares, if an earlier process found no stand-in for them
+	// prunedThrough is the log index of the latest leave for which pruneLent has run.
+	prunedThrough uint64
 }
 
 // route is a StandIn in the form that packets need.
@@ -58,6 +61,7 @@ type route struct {
 type heldShare struct {
 	*standin.Share
 	stopped atomic.Bool
+	dir     string // holds the share's records; "" if it has none
 }
 
 // StandIns returns the part of the limiter that moves shares for a restart.
@@ -85,6 +89,9 @@ func (s *StandIns) open(l *Limiter) error {
 	}
 	files, err := os.ReadDir(l.cfg.Dir)
 	for _, f := range files {
+		if f.IsDir() && strings.HasPrefix(f.Name(), lendingPrefix) {
+			s.retireRecords(filepath.Join(l.cfg.Dir, f.Name()))
+		}
 		if ok, _ := filepath.Match(heldPrefix+"????????????????", f.Name()); !ok {
 			continue
 		}
@@ -93,7 +100,7 @@ func (s *StandIns) open(l *Limiter) error {
 		if err := errors.Join(err, clock.RemoveFile(path), durable.Sync(l.cfg.Dir)); err != nil {
 			return fmt.Errorf("read held shares: %w", err)
 		}
-		if f.Name() == heldName(l.cfg.NodeID) {
+		if f.Name() == nodeFile(heldPrefix, l.cfg.NodeID) {
 			s.own = data
 		} else {
 			s.unopened = append(s.unopened, data)
@@ -101,8 +108,6 @@ func (s *StandIns) open(l *Limiter) error {
 	}
 	return err
 }
-
-func heldName(node string) string { return fmt.Sprintf("%s%016x", heldPrefix, rule.NodeHash(node)) }
 
 // resume applies a stored absence. If it is pending, the ledger decides nothing until TakeBack.
 func (s *StandIns) resume(a clock.Absence) {
@@ -147,7 +152,7 @@ func (s *StandIns) follow() {
 	}
 	s.routes.Store(&routes)
 	if in := state.StandInFor(s.l.cfg.NodeID); s.unknown && in.Holder != "" {
-		s.resume(standin.Pending(in.Incarnation, in.UntilMillis))
+		s.resume(standin.Pending(nil, in))
 		if err := s.store(s.l.ledger.Absence.Load()); err != nil {
 			s.l.log.Warn("this node's absence cannot be written down", "error", err)
 		}
@@ -156,48 +161,48 @@ func (s *StandIns) follow() {
 		s.storeEnd()
 	}
 	for _, h := range *s.held.Load() {
-		if !h.Follow(state) || state.HorizonMillis > h.UntilMillis && s.l.instant().Millis > h.UntilMillis {
+		if !h.Follow(state) || min(state.HorizonMillis, s.l.instant().Millis) > h.StandIn.UntilMillis {
 			s.drop(h)
+			s.retire(h)
 		}
 	}
 	for _, data := range s.unopened {
-		if err := s.hold(data); err != nil {
+		if err := s.hold(data, true); err != nil {
 			s.l.log.Info("a stopped node's shares are dropped", "error", err)
 		}
 	}
 	s.unopened = nil
+	s.pruneLent(&state)
 }
 
-// Incarnation returns the number of this process.
-func (s *StandIns) Incarnation() uint64 { return s.l.ledger.Inc }
-
-// Check returns why this node should stop without a stand-in, or nil if Give is likely to succeed.
-func (s *StandIns) Check() error {
+// Check returns why this node should stop without a stand-in, or nil if Give is likely to succeed. The result long is the value for
+// StandIn.Long.
+func (s *StandIns) Check() (long bool, err error) {
 	if s.l.cfg.Dir == "" || s.l.left.Load() || s.muted.Load() {
-		return standin.ErrUnsettled
+		return false, standin.ErrUnsettled
 	}
 	return standin.Check(s.l.ledger, s.l.instant())
 }
 
-// Give returns this node's shares, for Hold on the stand-in. The parameter untilMillis must be that of the committed [StandIn].
-// From then on, this process decides nothing and sends nothing. If the shares have certainly not arrived, pass them to Keep.
-func (s *StandIns) Give(untilMillis int64) ([]byte, error) {
+// Give returns this node's shares, for Hold on the stand-in. The log must have committed in. From then on, this process decides
+// nothing and sends nothing. If the shares have certainly not arrived, pass them to Keep.
+func (s *StandIns) Give(in StandIn) ([]byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.goAway(untilMillis); err != nil {
+	if err := s.goAway(in); err != nil {
 		return nil, err
 	}
-	return standin.Export(s.l.ledger, s.l.instant(), untilMillis)
+	return standin.Export(s.l.ledger, s.l.instant(), in)
 }
 
 // goAway stores a pending absence and mutes the ledger. It fails after Leave, because the shares then go to an heir.
-func (s *StandIns) goAway(untilMillis int64) error {
+func (s *StandIns) goAway(in StandIn) error {
 	s.l.highWaterMu.Lock() // prevents a concurrent Leave
 	defer s.l.highWaterMu.Unlock()
 	if s.muted.Load() || s.l.left.Load() {
 		return standin.ErrUnsettled
 	}
-	pending := standin.Pending(s.l.ledger.Inc, untilMillis)
+	pending := standin.Pending(s.l.ledger.Absence.Load(), in)
 	if err := s.store(&pending); err != nil {
 		return fmt.Errorf("write absence: %w", err)
 	}
@@ -207,7 +212,7 @@ func (s *StandIns) goAway(untilMillis int64) error {
 
 // Keep writes the shares of a node to disk, for this node's next process. They must be in no other place.
 func (s *StandIns) Keep(node string, shares []byte) error {
-	return s.writeFile(heldName(node), shares)
+	return s.writeFile(nodeFile(heldPrefix, node), shares)
 }
 
 // Hold makes this node the stand-in for the shares that Give or Release has returned on another node. After an error, this node has
@@ -215,18 +220,28 @@ func (s *StandIns) Keep(node string, shares []byte) error {
 func (s *StandIns) Hold(shares []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.hold(shares)
+	return s.hold(shares, false)
 }
 
-func (s *StandIns) hold(shares []byte) error {
-	share, err := standin.Open(shares, s.l.ledger, s.l.instant())
+// hold is Hold. If the log has revoked the shares, and if they are in no other place, it keeps their counters for [StandIns.Lent].
+func (s *StandIns) hold(shares []byte, onlyCopy bool) error {
+	in, err := standin.Of(shares)
 	if err != nil {
 		return err
 	}
-	if share.Self == s.l.cfg.NodeID || s.find(share.SelfHash) != nil {
+	if in.Node == s.l.cfg.NodeID || s.Holds(in.Node) {
 		return standin.ErrUnsettled
 	}
-	h := &heldShare{Share: share}
+	h, err := s.openShare(in, shares)
+	if err != nil {
+		return err
+	}
+	if !h.Follow(s.l.ledger.View.Load().State) {
+		if onlyCopy {
+			s.retire(h)
+		}
+		return errors.Join(standin.ErrUnsettled, s.discard(h))
+	}
 	held := append(slices.Clone(*s.held.Load()), h)
 	s.held.Store(&held)
 	s.l.wakeGossip()
@@ -253,8 +268,14 @@ func (s *StandIns) drop(h *heldShare) {
 // Holds reports whether this node stands in for the given node.
 func (s *StandIns) Holds(node string) bool { return s.find(rule.NodeHash(node)) != nil }
 
-// Release stops standing in for a node, and returns its shares for TakeBack or Hold. It returns nil if this node does not hold them.
-func (s *StandIns) Release(node string) []byte {
+// Release stops standing in for a node, and returns its shares for that node's TakeBack. It returns nil if this node does not hold
+// them. If they do not arrive, the node can still ask for [StandIns.Lent].
+func (s *StandIns) Release(node string) []byte { return s.release(node, true) }
+
+// PassOn is like Release, for Hold on the next stand-in or for Keep.
+func (s *StandIns) PassOn(node string) []byte { return s.release(node, false) }
+
+func (s *StandIns) release(node string, last bool) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := s.find(rule.NodeHash(node))
@@ -262,7 +283,15 @@ func (s *StandIns) Release(node string) []byte {
 		return nil
 	}
 	s.drop(h)
-	shares, _ := standin.Export(h.Ledger, s.l.instant(), h.UntilMillis) // a held share has no overflow buckets
+	shares, _ := standin.Export(h.Ledger, s.l.instant(), *h.StandIn) // a held share has no overflow buckets
+	if last {
+		s.retire(h)
+	}
+	if err := s.discard(h); err != nil {
+		// The next process would take the records for complete, although another stand-in has lent more.
+		s.l.log.Warn("a stopped node's shares are dropped", "node", node, "error", err)
+		return nil
+	}
 	return shares
 }
 
@@ -287,11 +316,12 @@ func (s *StandIns) TakeBack(shares []byte) (err error) {
 	if s.own != nil {
 		shares, s.own = s.own, nil
 	}
+	s.l.highWaterMu.Lock() // prevents a concurrent Leave, and a new history
 	if shares != nil {
 		err = standin.TakeBack(s.l.ledger, shares, s.l.instant())
 	}
+	unwritten := s.l.highWater.Write(s.l.ledger.Inc, s.l.ledger.History.Load())
 	standin.Settle(s.l.ledger)
-	s.l.highWaterMu.Lock() // prevents a concurrent Leave
 	standin.Pause(s.l.ledger, s.l.left.Load())
 	s.l.highWaterMu.Unlock()
 	s.muted.Store(false)
@@ -299,16 +329,16 @@ func (s *StandIns) TakeBack(shares []byte) (err error) {
 		s.l.sendGossip(peer, s.l.ledger.Heartbeat(s.l.instant()))
 	}
 	s.l.wakeGossip()
-	if !s.l.ledger.Absence.Load().Pending {
+	if !s.l.ledger.Absence.Load().Pending && unwritten == nil {
 		s.storeEnd()
 	}
-	return err
+	return errors.Join(err, unwritten)
 }
 
 // close writes the held shares to disk.
 func (s *StandIns) close() {
 	for _, h := range *s.held.Load() {
-		if shares := s.Release(h.Self); shares != nil {
+		if shares := s.PassOn(h.Self); shares != nil {
 			if err := s.Keep(h.Self, shares); err != nil {
 				s.l.log.Warn("a stopped node's shares cannot be written down", "node", h.Self, "error", err)
 			}
@@ -429,9 +459,11 @@ func (s *StandIns) tend() {
 		for i := range h.Shards {
 			sh := &h.Shards[i]
 			sh.Mu.Lock()
-			h.Advance(sh, t.Millis)
-			h.SweepShard(sh, 1+sh.Live/1000)
-			h.PackIdle(sh, t.Mono, packEach)
+			if !sh.Closed {
+				h.Advance(sh, t.Millis)
+				h.SweepShard(sh, 1+sh.Live/1000)
+				h.PackIdle(sh, t.Mono, packEach)
+			}
 			sh.Mu.Unlock()
 		}
 	}

@@ -530,6 +530,7 @@ func (n *Node) startLimiter(ctx context.Context, removed error) error {
 			// The state may have changed between reading and publishing it. From here on, followState handles changes.
 			n.settings.TellLimiter()
 			n.wg.Go(func() { n.departure.KeepShares(ctx, l) })
+			n.wg.Go(func() { n.departure.KeepSwitching(ctx, l) })
 			n.wg.Go(func() { n.departure.KeepLosses(ctx, l, n.settings.TellLimiter) })
 			n.wg.Go(func() { n.departure.KeepStandIns(ctx, l) })
 			n.wg.Go(func() { n.departure.KeepPledges(ctx, l) })

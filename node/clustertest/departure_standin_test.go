@@ -2,6 +2,9 @@ package clustertest_test
 
 import (
 	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -10,6 +13,7 @@ import (
 	"sluice/node/config"
 	"sluice/node/nodetest"
 	"sluice/node/tomlfile"
+	"sluice/raftfsm/state"
 )
 
 // perMinute gives anonymous clients 12 requests in a sliding window of a minute.
@@ -32,9 +36,9 @@ func drain(t *testing.T, c *nodetest.Cluster, i int) {
 // waitLevel waits until the cluster has risen to the level of its members, and each of them knows that.
 func waitLevel(t *testing.T, c *nodetest.Cluster) {
 	t.Helper()
-	nodetest.WaitFor(t, "level 5", func() error {
+	nodetest.WaitFor(t, "the newest level", func() error {
 		for _, m := range c.Members {
-			if s, err := nodetest.ClusterStatus(m); err != nil || s.Level < 5 {
+			if s, err := nodetest.ClusterStatus(m); err != nil || s.Level < state.Level {
 				return fmt.Errorf("level %d, %w", s.Level, err)
 			}
 		}
@@ -128,4 +132,85 @@ func TestStandIn_LendsWhileTheNodeCatchesUp_Long(t *testing.T) {
 	if got := nodetest.Spend(t, c, "203.0.113.2", 14, 0, 1, 2); got != 12 {
 		t.Errorf("%d admitted after it has caught up, want 12", got)
 	}
+}
+
+// perHour gives anonymous clients a limit in a sliding window of an hour. Lost shares return after a second.
+func perHour(limit int64) nodetest.Option {
+	return nodetest.WithConfig(func(i int, cfg *config.Config) {
+		nodetest.Monthly(i, cfg)
+		cfg.Limits.Anonymous = config.RuleConfig{Limit: limit, Window: tomlfile.Duration(time.Hour), Algorithm: "sliding_window"}
+		cfg.RestoreSharesAfter = tomlfile.Duration(time.Second)
+	})
+}
+
+func TestStandIn_ServesLongWindows_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	c := nodetest.Start(t, 3, perHour(3))
+	waitLevel(t, c)
+	drain(t, c, 0)
+	client := func(i int) string { return fmt.Sprint("203.0.113.", i) }
+	for i := range 30 {
+		if status := nodetest.Verify(t, c.Members[1+i%2], client(i)); status != http.StatusOK {
+			t.Errorf("the first request of %s gets a %d while a node is stopped", client(i), status)
+		}
+	}
+	c.Start(0)
+	c.WaitReady()
+	for i := range 30 {
+		if got := nodetest.Spend(t, c, client(i), 3, 0, 1, 2); got != 2 {
+			t.Errorf("%d more of %s pass after the restart, want 2", got, client(i))
+		}
+	}
+}
+
+func TestRestore_SubtractsWhatPeersHaveHeard_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	c := nodetest.Start(t, 3, perHour(30))
+	waitLevel(t, c)
+	if got := nodetest.Spend(t, c, "203.0.113.1", 33, 0, 1, 2); got != 30 {
+		t.Fatalf("%d pass, want 30", got)
+	}
+	lost := c.Followers()[0]
+	c.Stop(lost)
+	if err := os.RemoveAll(filepath.Join(c.Members[lost].Config.DataDir, "limiter")); err != nil {
+		t.Fatal(err)
+	}
+	c.Start(lost)
+	c.WaitReady()
+	newClient := 0
+	nodetest.WaitFor(t, "the restore", func() error {
+		newClient++
+		if got := nodetest.Spend(t, c, fmt.Sprint("198.51.100.", newClient), 30, 0, 1, 2); got != 30 {
+			return fmt.Errorf("a new client gets %d", got)
+		}
+		return nil
+	})
+	if got := nodetest.Spend(t, c, "203.0.113.1", 12, 0, 1, 2); got != 0 {
+		t.Errorf("%d more pass after the restore, want 0", got)
+	}
+}
+
+func TestJoin_RefusesNoFullBucket_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
+		nodetest.Monthly(i, cfg)
+		cfg.Limits.Anonymous = config.RuleConfig{Limit: 1, Window: tomlfile.Duration(time.Hour), Algorithm: "token_bucket", Burst: 1}
+		cfg.Limits.MaxBuckets = config.Default().Limits.MaxBuckets
+	}))
+	waitLevel(t, c)
+	c.Start(c.Add())
+	tick := time.NewTicker(200 * time.Millisecond)
+	defer tick.Stop()
+	// The new roster begins at the horizon, and its pause lasts for less than five seconds.
+	end := time.Now().Add(time.Duration(c.Members[0].Config.Limits.Lease) + 10*time.Second)
+	for i := 0; time.Now().Before(end); i++ {
+		<-tick.C
+		if status := nodetest.Verify(t, c.Members[i%3], fmt.Sprint("198.18.0.", i)); status != http.StatusOK {
+			t.Errorf("the first request of client %d gets a %d", i, status)
+		}
+	}
+	nodetest.WaitFor(t, "the join", func() error { _, err := nodetest.ClusterStatus(c.Members[3]); return err })
 }

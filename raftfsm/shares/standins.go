@@ -34,7 +34,7 @@ func KeptInRosterBy(l *state.LimiterState, node string, ms int64) string {
 func SetStandIn(l *state.LimiterState, c state.SetStandIn) bool {
 	in, old := c.StandIn, StandInFor(l, c.StandIn.Node)
 	if in.Incarnation == old.Incarnation {
-		in.UntilMillis = old.UntilMillis
+		in.UntilMillis, in.Long = old.UntilMillis, old.Long
 	}
 	switch {
 	case in == old:

@@ -6,6 +6,7 @@ type StandIn struct {
 	Incarnation uint64 `cbor:"2,keyasint"`
 	Holder      string `cbor:"3,keyasint"`
 	UntilMillis int64  `cbor:"4,keyasint"`
+	Long        bool   `cbor:"160,keyasint,omitempty" level:"16"`
 }
 
 // SetStandIn begins, moves or ends the stand-in for one process of a node. An empty Holder ends it for good. The command needs no

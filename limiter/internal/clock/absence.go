@@ -2,8 +2,9 @@ package clock
 
 import "sluice/limiter/internal/rule"
 
-// Absence says what a node knows of the time in which a stand-in held its shares. It adds to the [History], but only for short
-// windows (see rule.Span.Short). Times are Unix milliseconds. An Absence is immutable, and is stored as JSON.
+// Absence says what a node knows of the time in which a stand-in held its shares. It adds to the [History] for short windows (see
+// rule.Span.Short). Longer windows need only the fields with Long in their names, because the time of a stand-in whose counters come
+// back becomes an [Epoch]. Times are Unix milliseconds. An Absence is immutable, and is stored as JSON.
 type Absence struct {
 	// Incarnation is the number of the process that gave the shares away.
 	Incarnation uint64 `json:"incarnation"`
@@ -20,13 +21,28 @@ type Absence struct {
 	TokensTo int64 `json:"tokens_to"`
 	// Boot is the Epoch.Boot under which the counters that came back were recorded.
 	Boot uint64 `json:"boot"`
+	// Long is true if the stand-in has got the longer windows too, and their counters have not come back.
+	Long bool `json:"long,omitempty"`
+	// LongLost is like Lost, for longer windows. LongLostBefore is its value without the latest stand-in.
+	LongLost       int64 `json:"long_lost,omitempty"`
+	LongLostBefore int64 `json:"long_lost_before,omitempty"`
 	// Complete is true if this process has received the counters. They then make up for those of all earlier processes.
 	Complete bool `json:"-"`
 }
 
-// Touches reports whether the shares may have been used in subwindow n before they came back. a may be nil.
+// Touches reports whether the shares of a short window may have been used in subwindow n before they came back. a may be nil.
 func (a *Absence) Touches(g rule.Grid, n int64) bool {
 	return a != nil && g.Span.Short() && g.Begin(n) <= a.To
+}
+
+// Covers reports whether a stand-in may have lent more in subwindow n than the node's records show. a may be nil.
+func (a *Absence) Covers(g rule.Grid, n int64) bool {
+	return a.Touches(g, n) || a != nil && !g.Span.Short() && g.Begin(n) <= a.LongLost
+}
+
+// Lends reports whether a stand-in may be lending from buckets of this kind. a may be nil.
+func (a *Absence) Lends(span rule.Span, alg rule.Algorithm) bool {
+	return a != nil && a.Pending && rule.StandIn{Long: a.Long}.Moves(span, alg)
 }
 
 // Replaces reports whether a makes up for the counters that earlier processes had on the grid g. a may be nil.
@@ -50,13 +66,17 @@ func (a *Absence) LastLost(
 	h *History, g rule.Grid, first, last, slackMillis int64, waived *rule.Loss, generation uint64,
 ) int64 {
 	found := first - 1
-	if !a.Touches(g, first) {
+	if !a.Covers(g, first) {
 		return found
 	}
 	for found < last && a.Gone(h, g, found+1, slackMillis) {
 		found++
 	}
-	if lost := a.Lost[rule.Bit(g.Length() == rule.RecordedMillis)]; !waived.Waives(lost, generation) {
+	lost := a.LongLost
+	if g.Span.Short() {
+		lost = a.Lost[rule.Bit(g.Length() == rule.RecordedMillis)]
+	}
+	if !waived.Waives(lost, generation) {
 		found = max(found, min(g.At(lost), last))
 	}
 	return found

@@ -15,7 +15,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"sluice/limiter/internal/ledger"
 	"sluice/limiter/internal/roster"
@@ -28,8 +27,6 @@ const (
 	recheckMillis = 1000
 	// quietMillis is the time without an admission after which the node no longer counts as serving in doubt.
 	quietMillis = 60_000
-	// longSpan is a window that no stand-in lends from.
-	longSpan = rule.Span(time.Hour / time.Millisecond)
 )
 
 // Spender decides the requests that the ledger has found doubtful. All methods are safe for concurrent use.
@@ -85,7 +82,7 @@ func (s *Spender) divide(t rule.Instant, c *rule.Charge, sc *scratch) division {
 			continue
 		}
 		// A stand-in sends packets in a stopped node's name, so that node is not silent. But it cannot answer a call.
-		if p := s.Ledger.Peers.At(peer); !p.Silent(t.Mono) && !p.Stopped(longSpan) {
+		if p := s.Ledger.Peers.At(peer); !p.Silent(t.Mono) && !p.Replaced() {
 			sc.nodes = append(sc.nodes, member{p.ID, rule.Mix64(low ^ p.Hash)})
 		}
 	}

@@ -165,7 +165,11 @@ func (l *Ledger) encodeShard(sh *table.Shard, v *roster.View, t rule.Instant, ki
 			sh.DirtyBlock[kind] = 0
 			continue
 		}
-		fitted := l.Encode(sh, v, sh.OpenOwn(at), t, p)
+		open := sh.OpenOwn
+		if len(v.InheritedLeaves) > 0 {
+			open = sh.Open // an heir's counts include what a removed peer has reported
+		}
+		fitted := l.Encode(sh, v, open(at), t, p)
 		if !fitted {
 			break
 		}

@@ -46,6 +46,9 @@ func (l *Ledger) handoffLists(
 			own.Ended = max(own.Ended, epoch.Ended)
 		}
 	}
+	if a := l.Absence.Load(); a != nil && !waived.Waives(a.LongLost, 0) {
+		own.LostThrough = max(own.LostThrough, a.LongLost)
+	}
 	v := l.View.Load()
 	for k := range v.InheritedLeaves {
 		if list := v.InheritedLeaves[k].List; list != nil {

@@ -355,10 +355,10 @@ func (l *Ledger) noteStandIns(s *rule.State) {
 		if !ok {
 			continue
 		}
-		incarnation := in.Incarnation
 		if in.Holder == "" { // the stand-in was revoked
-			incarnation = 0
+			l.Peers.At(p).StandIn.Store(nil)
+		} else {
+			l.Peers.At(p).StandIn.Store(&in)
 		}
-		l.Peers.At(p).StandInFor.Store(incarnation)
 	}
 }

@@ -42,8 +42,8 @@ func (l *Ledger) Losses(t rule.Instant) (unreported []rule.Loss) {
 		if absence.Complete {
 			own.ShortMillis = 0 // the stand-in's counters make up for those of the earlier processes
 		}
-		for i, field := range []*int64{&own.ShortMillis, &own.MinuteMillis} {
-			lost := absence.Lost[i]
+		for i, field := range []*int64{&own.ShortMillis, &own.MinuteMillis, &own.RecordedMillis} {
+			lost := [...]int64{absence.Lost[0], absence.Lost[1], absence.LongLost}[i]
 			if lost == 0 {
 				continue
 			}

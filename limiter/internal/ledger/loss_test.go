@@ -110,9 +110,7 @@ func TestLoss_IsListedAndRestored(t *testing.T) {
 						s.CommitReset(0)
 					} else {
 						s.RestoreShares()
-						if rl.Algorithm != rule.TokenBucket {
-							want -= got
-						}
+						want -= got
 					}
 					pass(s, 5)
 					if got, last = exhaust(s, s.Nodes[0]); got != want || last.Reason != rule.ReasonUsedUp {

@@ -102,13 +102,13 @@ func (l *Ledger) Missing(t rule.Instant, c *rule.Charge) Missing {
 			continue
 		}
 		checked = r
-		writeOff := l.writesOff(v, r, g.Span, t)
+		writeOff := l.writesOff(v, r, &c.Rule, t)
 		var units int64
 		for slot, node := range r.IDs {
 			pos := r.Holder(slot)
 			missing := max(s.LastLost(node, g, v.Generation(id)), s.LastDropped(node, g, first, n)) >= first
 			if !missing && writeOff {
-				missing = l.outOfReach(v, r, pos, g.Span, t)
+				missing = l.outOfReach(v, r, pos, &c.Rule, t)
 			}
 			if !missing && b != nil {
 				missing = l.reportsLoss(v, r, pos, b, n) // the log may not show that loss
@@ -141,7 +141,7 @@ func (l *Ledger) missingTokens(v *roster.View, s *rule.State, c *rule.Charge, t 
 	var refill int64                                 // the missing refill, in milliunits a window
 	for i := max(v.IndexAt(oldest), 0); i <= v.IndexAt(t.Millis); i++ {
 		r := &v.Rosters[i]
-		writeOff := l.writesOff(v, r, span, t)
+		writeOff := l.writesOff(v, r, &c.Rule, t)
 		size, reserved := int64(max(r.Size, 1)), r.Reserved(rl.Burst)*rule.Unit
 		// An empty share lacks only its burst. A stopped share lacks its refill too.
 		var empty, stopped int64
@@ -149,7 +149,7 @@ func (l *Ledger) missingTokens(v *roster.View, s *rule.State, c *rule.Charge, t 
 		for slot, node := range r.IDs {
 			pos, since := r.Holder(slot), s.EmptySince(node, rl)
 			share := rule.Divide(rl.Burst*rule.Unit, reserved, r.Size, r.Rank(low, slot))
-			unreachable := writeOff && l.outOfReach(v, r, pos, span, t)
+			unreachable := writeOff && l.outOfReach(v, r, pos, &c.Rule, t)
 			ownStillEmpty := pos == r.Self && t.Mono < l.Tokens.EmptyUntil
 			if since > t.Millis || unreachable || ownStillEmpty {
 				stopped++
@@ -181,26 +181,27 @@ func (l *Ledger) missingTokens(v *roster.View, s *rule.State, c *rule.Charge, t 
 
 // outOfReach reports whether this node cannot borrow from the node at position pos of r. Without ServeInDoubt, the log must also
 // say that the node is down, so that a node that is cut off does not take the others for gone.
-func (l *Ledger) outOfReach(v *roster.View, r *roster.Version, pos int, span rule.Span, t rule.Instant) bool {
+func (l *Ledger) outOfReach(v *roster.View, r *roster.Version, pos int, rl *rule.Rule, t rule.Instant) bool {
 	if pos == r.Self {
 		return false
 	}
 	p := l.Peers.At(r.Peers[pos])
+	stopped := p.Stopped(rule.SpanOf(rl.Window), rl.Algorithm)
 	if l.ServeInDoubt {
-		return p.Stopped(span) || p.Unreachable(t.Mono)
+		return stopped || p.Unreachable(t.Mono)
 	}
-	return p.Stopped(span) || l.Absent(v, r.Peers[pos], t)
+	return stopped || l.Absent(v, r.Peers[pos], t)
 }
 
 // writesOff reports whether the shares of r that are out of reach count as missing. Without ServeInDoubt, only lost shares do. But
 // if most of a roster is down while the cluster goes on, its machines were replaced, and their counts are as good as lost.
-func (l *Ledger) writesOff(v *roster.View, r *roster.Version, span rule.Span, t rule.Instant) bool {
+func (l *Ledger) writesOff(v *roster.View, r *roster.Version, rl *rule.Rule, t rule.Instant) bool {
 	if l.ServeInDoubt {
 		return true
 	}
 	down := 0
 	for slot := range r.IDs {
-		if l.outOfReach(v, r, r.Holder(slot), span, t) {
+		if l.outOfReach(v, r, r.Holder(slot), rl, t) {
 			down++
 		}
 	}

@@ -30,7 +30,6 @@ func (l *Ledger) SaveStamps() (data []byte) {
 // is known, and before the ledger decides. It reports whether data was well-formed.
 func (l *Ledger) LoadStamps(data []byte) bool {
 	absence := l.Absence.Load()
-	standIn := absence != nil && absence.Pending
 	r := wire.Reader{B: data}
 	for len(r.B) >= len(rule.BucketID{}) {
 		id := rule.BucketID(r.B)
@@ -38,7 +37,7 @@ func (l *Ledger) LoadStamps(data []byte) bool {
 		sh := &l.Shards[rule.ShardOf(&id)]
 		sh.Mu.Lock()
 		b := sh.Get(&id)
-		if b != nil && standIn && b.Span.Short() {
+		if b != nil && absence.Lends(b.Span, b.Alg) {
 			b = nil // the stand-in has these stamps too, and may have released their units
 		}
 		table.ReadStamps(&r, b)

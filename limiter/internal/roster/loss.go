@@ -113,7 +113,7 @@ func (v *View) Restored(r *Version, pos int) bool {
 // It is rule.ReasonUnreachable if the fault seems to be this node's, so that another node may do better. That is the case if this
 // node hears no holder, although one is in the newest roster, and if it also holds no share itself or hears no other node at all.
 // Otherwise the result is rule.ReasonSilent. v must have a roster.
-func (v *View) Reach(peers *PeerTable, span rule.Span, from, to, mono int64) rule.Reason {
+func (v *View) Reach(peers *PeerTable, span rule.Span, alg rule.Algorithm, from, to, mono int64) rule.Reason {
 	var anySilent, silentInNewest, anyHeard, holds bool
 	newest := &v.Rosters[len(v.Rosters)-1]
 	for i := max(v.IndexAt(from), 0); i <= v.IndexAt(to); i++ {
@@ -123,7 +123,7 @@ func (v *View) Reach(peers *PeerTable, span rule.Span, from, to, mono int64) rul
 			case r.Left(pos):
 			case pos == r.Self:
 				holds = true
-			case peers.At(peer).Silent(mono) || peers.At(peer).Stopped(span):
+			case peers.At(peer).Silent(mono) || peers.At(peer).Stopped(span, alg):
 				anySilent = true
 				silentInNewest = silentInNewest || newest.Position(peer) >= 0
 			default:

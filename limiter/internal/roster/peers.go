@@ -43,8 +43,8 @@ type Peer struct {
 	skipFrom *atomic.Int64
 	// Inc is the highest incarnation seen in the peer's packets. A node's incarnation is a number that rises with each start.
 	Inc atomic.Uint64
-	// StandInFor is the incarnation in whose name a stand-in lends the peer's shares of short windows, or 0.
-	StandInFor atomic.Uint64
+	// StandIn is the stand-in that lends the peer's shares, or nil.
+	StandIn atomic.Pointer[rule.StandIn]
 	// unanswered counts the loan requests that got no answer since the peer's last packet. It does not count them while the peer
 	// may merely be busy (see NoteUnanswered).
 	unanswered atomic.Int32
@@ -156,15 +156,26 @@ func (p *Peer) Silent(mono int64) bool {
 // Unreachable reports whether this node has given up waiting for the peer's loans at the monotonic time mono.
 func (p *Peer) Unreachable(mono int64) bool { return p.Suspect(mono) || p.silence.Load() >= LongWait }
 
-// Stopped reports whether the peer's shares of windows of this length are out of reach, although packets arrive in its name. Those
-// packets come from its stand-in.
-func (p *Peer) Stopped(span rule.Span) bool {
-	inc := p.StandInFor.Load()
-	return inc != 0 && !span.Short() && p.Inc.Load() <= inc
+// Replaced reports whether the packets in the peer's name come from its stand-in.
+func (p *Peer) Replaced() bool { return p.replacedBy() != nil }
+
+func (p *Peer) replacedBy() *rule.StandIn {
+	if in := p.StandIn.Load(); in != nil && p.Inc.Load() <= in.Incarnation {
+		return in
+	}
+	return nil
 }
 
-// Avoid reports whether the peer should not be asked or given units of a window of this length at the monotonic time mono.
-func (p *Peer) Avoid(span rule.Span, mono int64) bool { return p.Suspect(mono) || p.Stopped(span) }
+// Stopped reports whether the peer's shares of buckets of this kind are out of reach, although its stand-in sends packets.
+func (p *Peer) Stopped(span rule.Span, alg rule.Algorithm) bool {
+	in := p.replacedBy()
+	return in != nil && !in.Moves(span, alg)
+}
+
+// Avoid reports whether the peer should not be asked or given units of a bucket of this kind at the monotonic time mono.
+func (p *Peer) Avoid(span rule.Span, alg rule.Algorithm, mono int64) bool {
+	return p.Suspect(mono) || p.Stopped(span, alg)
+}
 
 // PeerTable assigns a small index to each node ID. An index never changes. Reads take no lock.
 type PeerTable struct {

@@ -223,6 +223,9 @@ type Phase struct {
 	Inherits bool
 	// Away is true if the node has no share of short buckets, because its stand-in may lend from them.
 	Away bool
+	// Unused is not nil once all nodes have switched to the newer of two Rosters. The buckets that it shows as unused then follow
+	// that roster alone.
+	Unused *SpendSummary
 }
 
 // Phases is the recent history of this node's share of the token buckets, as an immutable list of periods (see [Phase]). The last
@@ -256,6 +259,8 @@ type Phases struct {
 	Refilled bool
 	// AwayUntil is when Phase.Away ends, in Unix milliseconds.
 	AwayUntil int64
+	// Unused is the latest Phase.Unused that the node has seen.
+	Unused *SpendSummary
 	// Wall is the Unix time, in milliseconds, at which the monotonic clock was 0.
 	Wall int64
 }

@@ -19,6 +19,8 @@ type SpendSummary struct {
 	// ageCode in package tokenbucket). A bucket's index is its hash (mapped.TokenTag) modulo len(Ages), which is a power of two.
 	// Buckets with the same index share the lowest of their ages.
 	Ages []byte
+	// Steady is like Known for the buckets that have no record. It is 0 except in a summary of the switch to a new roster.
+	Steady int64
 
 	// The remaining fields are set only in a summary of the whole cluster.
 
@@ -39,6 +41,7 @@ func (s *SpendSummary) Widen(slots int) {
 // last spending.
 func (s *SpendSummary) Merge(other *SpendSummary) {
 	s.Nodes, s.Known, s.Due = append(s.Nodes, other.Nodes...), min(s.Known, other.Known), max(s.Due, other.Due)
+	s.Steady = min(s.Steady, other.Steady)
 	s.Widen(len(other.Ages))
 	for i := range s.Ages {
 		s.Ages[i] = min(s.Ages[i], other.Ages[i&(len(other.Ages)-1)])

@@ -24,7 +24,7 @@ type Loss struct {
 	RecordedMillis int64
 	// ShortMillis is the same for shorter windows.
 	ShortMillis int64
-	// MinuteMillis is the same for windows of exactly a minute. Unlike longer windows, they are lost if a stand-in fails.
+	// MinuteMillis is the same for windows of exactly a minute, which a stand-in can lose alone.
 	MinuteMillis int64
 	// EmptyMillis is when the node's share of all token buckets was assumed to be empty. The share refills from that time on, and
 	// may not be full yet. For a node that has left, the time is its high-water mark, which can be in the future.

@@ -1,6 +1,6 @@
 package rule
 
-// StandIn says which node lends the shares of a stopped node. It does so only for rules whose window is [Span.Short].
+// StandIn says which node lends the shares of a stopped node.
 type StandIn struct {
 	// Node is the ID of the node that stopped.
 	Node string
@@ -10,10 +10,17 @@ type StandIn struct {
 	Holder string
 	// UntilMillis is a time in Unix milliseconds. A stand-in lends nothing in a window that begins then or later.
 	UntilMillis int64
+	// Long is true if the stand-in also lends from windows that are not [Span.Short]. That needs level 16.
+	Long bool
 }
 
-// Short reports whether the window lasts a minute or less. A stand-in takes over only such windows, because little is lost if it
-// fails. The shares of longer windows stay in the files of the stopped node.
+// Moves reports whether the stand-in takes over buckets of this kind. Token buckets with a long window stay in the files of the stopped
+// node, because only its token file proves which of them are full.
+func (in StandIn) Moves(span Span, alg Algorithm) bool {
+	return span.Short() || in.Long && alg != TokenBucket
+}
+
+// Short reports whether the window lasts a minute or less. Little is lost with the counters of such a window.
 func (w Span) Short() bool { return int64(w) <= RecordedMillis }
 
 // StandInFor returns the newest StandIn of a node, or the zero value if the node has had none.
@@ -38,7 +45,7 @@ func (s *State) Revoked(node string, incarnation uint64) bool {
 // whether a node does not answer.
 func (s *State) outOfReach(node string, rl *Rule, silent func(node string) bool) bool {
 	if in := s.StandInFor(node); in.Holder != "" {
-		return !SpanOf(rl.Window).Short() || silent(in.Holder)
+		return !in.Moves(SpanOf(rl.Window), rl.Algorithm) || silent(in.Holder)
 	}
 	return silent(node)
 }

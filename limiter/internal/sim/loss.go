@@ -39,13 +39,19 @@ func (s *Sim) Adopt(n, heir *SimNode) {
 	}
 }
 
-// ReportLosses lets each running node commit the losses that it knows of, by the rules of package raftfsm/shares.
+// ReportLosses lets each running node commit the losses that it knows of, by the rules of package raftfsm/shares. It first
+// learns what the nodes that it reaches have heard of the spending.
 func (s *Sim) ReportLosses() {
 	for _, n := range s.Nodes {
 		if !n.Up || n.paused || n.Leaving || n.left {
 			continue
 		}
 		for _, loss := range n.Led.Losses(s.Instant(n)) {
+			for _, m := range s.Nodes {
+				if m != n && !s.opt.unheard && m.Up && !m.paused && !s.Cut[[2]int{m.Index, n.Index}] {
+					n.Led.Learn(s.Instant(n), loss.Node, m.Led.HeardOf(s.Instant(m), loss.Node, n.Inc, 1<<20))
+				}
+			}
 			s.commit(func(st *rule.State, index uint64) {
 				if st.LossOf(loss.Node) == nil {
 					st.Losses = append(st.Losses, rule.Loss{Node: loss.Node})

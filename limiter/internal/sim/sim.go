@@ -15,6 +15,7 @@ import (
 	"sluice/limiter/internal/debt"
 	"sluice/limiter/internal/ledger"
 	"sluice/limiter/internal/mapped"
+	"sluice/limiter/internal/roster"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/table"
 	"sluice/limiter/internal/wire"
@@ -80,6 +81,7 @@ type SimOptions struct {
 	unfenced      bool // true if the log wrongly accepts pledges from a node that already has an heir
 	crowded       bool // true if the token files have no free slots
 	noUptime      bool // true if the machines do not report their uptime
+	unheard       bool // true if a node learns nothing of its lost counters, so that a restore gives its whole share back
 	anyLeave      bool // true if a node may leave with a handoff that it wrote before it became an heir
 }
 
@@ -138,6 +140,9 @@ type SimNode struct {
 	Waiting  []*simRequest       // the requests that wait for a loan or a pledge
 	Done     []simRequest        // admitted requests that can still be refunded
 	said     map[int]simSaid     // the last Remaining that the node reported, by index in Sim.Buckets
+
+	switching *roster.SpendSummary // the summaries that the node has collected for the newest roster
+	answered  []string             // the nodes whose summaries those are; nil once the node has ended the switch
 }
 
 // simSaid is the last Remaining that a node reported for a bucket. The other fields describe that decision: n is its subwindow,
@@ -289,6 +294,8 @@ func (s *Sim) Start(n *SimNode, how int) {
 		var lost int64
 		if c.Records, c.Restored, lost, ok = table.OpenRecords(slices.Clone(n.words), boot); ok {
 			c.LostThrough = lost
+		} else if !s.opt.unheard {
+			c.Salvaged, _ = table.Salvage(n.words, boot)
 		}
 	}
 	if !ok || how == StartResized {
@@ -324,7 +331,7 @@ func (s *Sim) Start(n *SimNode, how int) {
 	if s.opt.Unsafely != nil {
 		s.opt.Unsafely(n.Led)
 	}
-	n.Up, n.paused, n.said = true, false, nil
+	n.Up, n.paused, n.said, n.switching = true, false, nil, nil
 	s.raise(n)
 	restoreLeaves(s, n)
 	if n.Applied > 0 {
@@ -626,6 +633,7 @@ func (s *Sim) Advance(ms int64) {
 			s.learn(n, len(s.Log))
 		}
 		s.Pledge(n)
+		s.switchRoster(n)
 	}
 	s.deliver()
 	for _, n := range s.Nodes {

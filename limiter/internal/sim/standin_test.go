@@ -8,8 +8,10 @@ import (
 
 	"sluice/limiter/internal/clock"
 	"sluice/limiter/internal/ledger"
+	"sluice/limiter/internal/mapped"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/standin"
+	"sluice/limiter/internal/table"
 	"sluice/limiter/internal/wire"
 	"sluice/limiter/longtest"
 )
@@ -22,12 +24,15 @@ type restarts struct {
 	notes   map[string]clock.Absence // the absences on the nodes' disks
 	exports map[int][]byte           // the shares that are on their way
 	shares  map[*SimNode]*standin.Share
-	strays  []*SimNode // the shares that their restarted nodes could not reach
+	strays  []*SimNode       // the shares that their restarted nodes could not reach
+	last    map[int]*SimNode // the latest share of each node, unless it has passed its counters on
+	late    int              // how often a node has recovered its shares from a stand-in's records
 }
 
 func newRestarts(seed uint64, opt SimOptions, off rule.Safeguards) *restarts {
 	r := &restarts{
 		stopped: map[int]*SimNode{}, notes: map[string]clock.Absence{}, exports: map[int][]byte{}, shares: map[*SimNode]*standin.Share{},
+		last: map[int]*SimNode{},
 	}
 	opt.Unsafely = func(l *ledger.Ledger) {
 		l.Disabled = off
@@ -52,23 +57,27 @@ func (r *restarts) commit(in rule.StandIn) {
 // are three.
 func (r *restarts) stop(i int, lasts int64, steps int) {
 	n := r.Nodes[i]
-	if !n.Up || r.stopped[i] != nil || standin.Check(n.Led, r.Instant(n)) != nil {
+	if !n.Up || r.stopped[i] != nil {
 		return
 	}
-	until := r.Clock(n) + lasts
-	r.commit(rule.StandIn{Node: n.ID, Incarnation: n.Inc, Holder: "another", UntilMillis: until})
+	long, err := standin.Check(n.Led, r.Instant(n))
+	if err != nil {
+		return
+	}
+	in := rule.StandIn{Node: n.ID, Incarnation: n.Inc, Holder: "another", UntilMillis: r.Clock(n) + lasts, Long: long && (n.Inc+uint64(i))%5 != 4}
+	r.commit(in)
 	if steps > 1 {
-		r.notes[n.ID] = standin.Pending(n.Inc, until)
+		r.notes[n.ID] = standin.Pending(n.Led.Absence.Load(), in)
 	}
 	if steps > 2 {
-		r.export(i, n.Led, until)
+		r.export(i, n.Led, in)
 	}
 	r.Kill(n)
 	r.stopped[i] = n
 }
 
-func (r *restarts) export(i int, l *ledger.Ledger, until int64) {
-	data, err := standin.Export(l, r.Instant(r.Nodes[i]), until)
+func (r *restarts) export(i int, l *ledger.Ledger, in rule.StandIn) {
+	data, err := standin.Export(l, r.Instant(r.Nodes[i]), in)
 	if r.exports[i] = data; err != nil {
 		r.fail("export: %v", err)
 	}
@@ -82,20 +91,22 @@ func (r *restarts) hold(i int, host *SimNode) {
 		return
 	}
 	delete(r.exports, i)
-	share, err := standin.Open(data, host.Led, r.Instant(host))
-	if err != nil {
+	delete(r.last, i)
+	records := table.NewRecords(make([]uint64, mapped.HeaderWords+r.opt.Slots*mapped.SlotWords), r.opt.Slots, "host", 0)
+	share, err := standin.Open(data, host.Led, records, r.Instant(host))
+	if err != nil || !share.Follow(host.Led.View.Load().State) {
 		r.logf("n%d is not held: %v", i, err)
 		return
 	}
 	n := &SimNode{Index: i, ID: share.Self, Led: share.Ledger, Offset: host.Offset, Up: true, Late: true, stalled: true}
-	r.Nodes[i], r.shares[n] = n, share
+	r.Nodes[i], r.shares[n], r.last[i] = n, share, n
 	r.logf("%s holds n%d", host.ID, i)
 }
 
 // release stops the held share of the node with this index, and exports it.
 func (r *restarts) release(i int) {
 	if n := r.Nodes[i]; n.Up && r.shares[n] != nil {
-		r.export(i, n.Led, r.shares[n].UntilMillis)
+		r.export(i, n.Led, *r.shares[n].StandIn)
 		r.Kill(n)
 	}
 }
@@ -119,6 +130,7 @@ func (r *restarts) start(i, how int) (back bool) {
 		r.learn(n, len(r.Log))
 	}
 	back = data != nil && standin.TakeBack(n.Led, data, r.Instant(n)) == nil
+	r.raise(n)
 	r.logf("%s starts in mode %d, shares back: %t", n.ID, how, back)
 	return back
 }
@@ -133,8 +145,26 @@ func (r *restarts) settle(n *SimNode) {
 		r.commit(in)
 	}
 	standin.Settle(n.Led)
+	r.recoverLent(n)
 	if a := n.Led.Absence.Load(); a != nil && !a.Pending {
 		r.notes[n.ID] = *a
+	}
+}
+
+// recoverLent gives n the records of its last stand-in, if that has stopped.
+func (r *restarts) recoverLent(n *SimNode) {
+	held := r.last[n.Index]
+	if held == nil || held.Up || held.Led.Inc != standin.Awaited(n.Led) {
+		return
+	}
+	spent, complete := table.Salvage(held.Led.Records.Words, "host")
+	var list []byte
+	for i := range spent {
+		list = ledger.AppendSpent(list, &spent[i])
+	}
+	if complete && standin.Recover(n.Led, list, r.Instant(n)) {
+		r.late++
+		r.logf("%s recovers %+v", n.ID, spent)
 	}
 }
 
@@ -171,6 +201,9 @@ func restartSchedule(seed uint64, off rule.Safeguards, tracing bool) *restarts {
 	for i := range 1 + g.rng.IntN(2) {
 		rl := rule.Rule{
 			Limit: int64(g.pick(2, 6, 20, 100)), Window: int64(g.pick(1, 10, 60, 60, 60, 120)), Algorithm: rule.Algorithm(1 + g.rng.IntN(3)),
+		}
+		if seed%3 == 2 {
+			rl.Window *= 61
 		}
 		if rl.Algorithm == rule.TokenBucket {
 			rl.Burst, opt.Skew = g.burst(rl.Limit), min(opt.Skew, 400)
@@ -238,13 +271,14 @@ func restartSchedule(seed uint64, off rule.Safeguards, tracing bool) *restarts {
 
 func TestStandIn_NeverOver(t *testing.T) {
 	t.Parallel()
-	var held, strays int
+	var held, strays, late int
 	count := 200
 	if Short() {
 		count = 20
 	}
 	for seed := range uint64(count) {
 		r := restartSchedule(seed, 0, false)
+		late += r.late
 		if held, strays = held+len(r.shares), strays+len(r.strays); r.Failure != "" {
 			trace := restartSchedule(seed, 0, true).Trace
 			for _, line := range trace[max(len(trace)-80, 0):] {
@@ -253,8 +287,8 @@ func TestStandIn_NeverOver(t *testing.T) {
 			t.Fatalf("schedule %d, %+v: %s", seed, r.opt, r.Failure)
 		}
 	}
-	if held < count || strays == 0 {
-		t.Errorf("stand-ins held shares %d times, and went on %d times beside their nodes", held, strays)
+	if held < count || strays == 0 || late == 0 {
+		t.Errorf("stand-ins held shares %d times, went on %d times beside their nodes, and left records %d times", held, strays, late)
 	}
 }
 
@@ -281,6 +315,63 @@ func TestStandIn_MovedLoanIsSpentOnce(t *testing.T) {
 	for seed := range uint64(4) {
 		if failure := movedLoanSchedule(seed, 0); failure != "" {
 			t.Errorf("schedule %d: %s", seed, failure)
+		}
+	}
+}
+
+// A node stops in order. Whatever happens to its stand-in but a power loss, each client gets exactly its limit of an hour.
+func TestStandIn_LongWindowsLoseNothing(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(24) {
+		rl := rule.Rule{Limit: []int64{3, 30, 100}[seed%3], Window: 86_400, Algorithm: rule.FixedWindow + rule.Algorithm(seed/3%2)}
+		opt := SimOptions{Nodes: 3, Slots: 256, Delay: 1, Whole: true}
+		for i := range byte(6) {
+			opt.Buckets = append(opt.Buckets, SimBucket{rule.NewBucketID(&[16]byte{}, "p", rl, []byte{i, byte(seed)}), rl})
+		}
+		r := newRestarts(seed, opt, 0)
+		left := slices.Repeat([]int64{rl.Limit}, len(r.Buckets))
+		send := func(when string, most int64, nodes ...int) {
+			for b := range left {
+				for range min(r.Rng.Int64N(most+1), left[b]) {
+					left[b]--
+					if v := r.awaitOn(r.Nodes[nodes[r.Rng.IntN(len(nodes))]], b); v.Outcome != rule.Admitted {
+						t.Fatalf("seed %d, %+v, %s, with %d left: %+v", seed, rl, when, left[b]+1, v)
+					}
+				}
+			}
+			live(r.Sim, 50)
+			r.tend(true)
+		}
+		send("before the stop", rl.Limit/3, 0, 1, 2)
+		r.stop(0, 300_000, 3)
+		r.hold(0, r.Nodes[1])
+		r.Advance(1)
+		send("while the node is down", rl.Limit, 1, 2)
+		killed := seed/6%2 == 1
+		if killed {
+			r.Kill(r.Nodes[0])
+		}
+		r.release(0)
+		if back := r.start(0, StartKeep); back == killed {
+			t.Fatalf("seed %d: the export is back: %t", seed, back)
+		}
+		r.settle(r.Nodes[0])
+		r.Advance(1)
+		r.settle(r.Nodes[0])
+		live(r.Sim, 50)
+		if lost := r.state().Shortfalls(rl, r.Now, func(string) bool { return false }); len(lost) > 0 {
+			t.Errorf("seed %d: the account lists %+v", seed, lost)
+		}
+		for b := range left {
+			r.useUp(b)
+		}
+		// An unused loan to the process that has stopped can be missing.
+		missing := rl.Limit * int64(len(r.Buckets))
+		for _, tally := range r.tally {
+			missing -= tally.Used
+		}
+		if r.Failure != "" || missing > rl.Limit/advancesPerLimit*int64(len(r.Buckets)) {
+			t.Errorf("seed %d, %+v: %d units are missing %s", seed, rl, missing, r.Failure)
 		}
 	}
 }

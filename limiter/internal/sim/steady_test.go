@@ -178,6 +178,7 @@ func steadyStep(s *Sim, st Step) {
 	case opLose:
 		n := s.Nodes[st.Node%len(s.Nodes)]
 		noteEnd(s, n, true)
+		n.synced = slices.Clone(n.words) // otherwise the client could also lose the borrowed units whose record is missing
 		s.Kill(n)
 	case opSettle:
 		settle(s)
@@ -385,7 +386,12 @@ func TestLedger_HeirHoldsHalfForOneWindow(t *testing.T) {
 func TestLedger_StrandedUnitsReachTheHeir(t *testing.T) {
 	t.Parallel()
 	for _, seed := range []uint64{7553, 15691, 16151, 17677} {
-		if failure := wholeLimit(steadySchedule(seed)).Run(false).Failure; failure != "" {
+		if failure := steadySchedule(seed).Run(false).Failure; failure != "" {
+			t.Errorf("schedule %d: %s", seed, failure)
+		}
+		p := wholeLimit(steadySchedule(seed))
+		p.Opt.unheard = true // a whole restored share makes up for the lost loans, so that only stranded units can be missing
+		if failure := p.Run(false).Failure; failure != "" {
 			t.Errorf("schedule %d: %s", seed, failure)
 		}
 	}

@@ -61,6 +61,37 @@ func TakeSummary(s *Sim, n *SimNode) {
 	s.logf("%s takes a census: %t", n.ID, n.Led.Tokens.Evidence.EndSummary(s.Instant(n), summary, running))
 }
 
+// switchRoster simulates Limiter.Switch: n collects the summary of each node that it reaches, once that node has switched too.
+func (s *Sim) switchRoster(n *SimNode) {
+	v := n.Led.View.Load()
+	if !v.State.Strict || len(v.Rosters) < 2 || n.Led.Tokens.Evidence.TokenFile == nil {
+		return
+	}
+	if n.switching == nil || n.switching.Roster != v.Newest() {
+		n.switching, n.answered = n.Led.Tokens.SwitchSummary(s.Instant(n), v.Newest()), []string{n.ID}
+	}
+	if n.switching == nil || n.answered == nil {
+		return
+	}
+	awaited := false
+	for _, m := range s.Nodes {
+		if !m.Up || m.paused || s.Cut[[2]int{m.Index, n.Index}] || slices.Contains(n.answered, m.ID) {
+			continue
+		}
+		answer := m.Led.Tokens.SwitchSummary(s.Instant(m), v.Newest())
+		if answer == nil {
+			awaited = awaited || slices.Contains(s.Members, m.Index)
+			continue
+		}
+		n.switching.Merge(tokenbucket.DecodeSwitch(tokenbucket.EncodeSwitch(answer)))
+		n.answered = append(n.answered, m.ID)
+	}
+	if !awaited {
+		s.logf("%s switches: %t", n.ID, n.Led.Tokens.EndSwitch(s.Instant(n), v.Newest(), n.switching, n.answered))
+		n.answered = nil
+	}
+}
+
 // SlowSchedule generates a schedule for a slowly refilling token bucket from a seed.
 func SlowSchedule(seed uint64) *schedule {
 	return (&planner{rng: rand.New(rand.NewPCG(seed, 7)), p: schedule{Seed: seed}}).slowScenes()

@@ -14,11 +14,13 @@ import (
 )
 
 // An export has this format. All numbers are unsigned varints, and a name is its length and its bytes. Capitalized words are fields
-// of clock.Absence, tokenbucket.Holding, tokenbucket.Stock, table.Subwindow and wire.TransferCounter.
+// of clock.Absence, clock.Epoch, table.Table, tokenbucket.Holding, tokenbucket.Stock, table.Subwindow and wire.TransferCounter.
 //
 //	export     magic · Incarnation · sequence number · end of the stand-in · To · Ended · both of Lost · TokensTo ·
 //	           First · Last · Refilled · Births · Refill · number of nodes · their names, first that of the shares' node ·
-//	           buckets
+//	           with strictMagic: history · buckets
+//	history    1 if long windows move, otherwise 0 · LongLost · Boot · LostThrough · number of epochs, which is 0 without long windows ·
+//	           From, To, MinWindow, Ended and Boot of each
 //	bucket     ID (16 bytes) · tenant · window in seconds · algorithm · Limit · tokens, or the number of subwindows and each subwindow ·
 //	           with strictMagic, for a window: its stamps (see table.Bucket.AppendStamps)
 //	tokens     Burst · Highest · Generation · Content · Lent
@@ -33,18 +35,21 @@ const (
 	seqMargin = 1 << 24
 )
 
-// Export stops l from spending and lending, and returns its shares of short windows. The parameter untilMillis is when the stand-in
-// must stop. The caller must have stopped sending l's packets. Export returns ErrFull if an overflow bucket counts in such a
-// window.
-func Export(l *ledger.Ledger, t rule.Instant, untilMillis int64) (data []byte, err error) {
+// Export stops l from spending and lending, and returns the shares that the stand-in takes over. The caller must have stopped sending
+// l's packets. Export returns ErrFull if an overflow bucket counts in one of their windows.
+func Export(l *ledger.Ledger, t rule.Instant, in rule.StandIn) (data []byte, err error) {
 	Pause(l, true)
 	v, holding := l.View.Load(), l.Tokens.Holding(t)
 	var body []byte
-	eachShort(l, func(b *table.Bucket) {
+	strict := v.State.Strict || in.Long
+	eachMoved(l, in, func(b *table.Bucket) {
 		if b.Overflow {
 			err = ErrFull
 		} else if b.Tokens != nil || len(b.Subwindows) > 0 {
 			body = appendBucket(body, l, v, b, t)
+			if strict && b.Tokens == nil {
+				body = b.AppendStamps(body)
+			}
 		}
 	})
 	after := l.Tokens.Holding(t)
@@ -57,10 +62,10 @@ func Export(l *ledger.Ledger, t rule.Instant, untilMillis int64) (data []byte, e
 	a := absenceOf(l, v.OwnLoss)
 	peers := *l.Peers.List.Load()
 	data = []byte(magic)
-	if v.State.Strict {
+	if strict {
 		data = []byte(strictMagic)
 	}
-	data = appendNumbers(data, int64(l.Inc), int64(l.Seq.Load()+seqMargin), untilMillis)
+	data = appendNumbers(data, int64(l.Inc), int64(l.Seq.Load()+seqMargin), in.UntilMillis)
 	data = appendNumbers(data, a.To, a.Ended, a.Lost[0], a.Lost[1], a.TokensTo)
 	data = appendNumbers(data, int64(holding.First), int64(holding.Last))
 	data = appendNumbers(data, holding.Refilled, holding.Births, int64(holding.Refill))
@@ -68,7 +73,23 @@ func Export(l *ledger.Ledger, t rule.Instant, untilMillis int64) (data []byte, e
 	for _, p := range peers {
 		data = append(appendNumbers(data, int64(len(p.ID))), p.ID...)
 	}
+	if strict {
+		data = appendHistory(data, l, in.Long, a.LongLost)
+	}
 	return append(data, body...), err
+}
+
+// appendHistory appends what tells a Share which counters of long windows it lacks.
+func appendHistory(data []byte, l *ledger.Ledger, long bool, longLost int64) []byte {
+	var epochs []clock.Epoch
+	if long {
+		epochs = l.History.Load().Epochs
+	}
+	data = appendNumbers(data, int64(rule.Bit(long)), longLost, int64(l.Boot), l.LostThrough, int64(len(epochs)))
+	for _, e := range epochs {
+		data = appendNumbers(data, e.From, e.To, e.MinWindow, e.Ended, int64(e.Boot))
+	}
+	return data
 }
 
 // absenceOf returns when l and its predecessors may have used the shares, and which of their counters l lacks.
@@ -114,9 +135,6 @@ func appendBucket(out []byte, l *ledger.Ledger, v *roster.View, b *table.Bucket,
 			out = appendNumbers(out, int64(c.Peer), int64(c.Inc), c.Value, int64(rule.Bit(c.Out)), int64(c.Kind), int64(c.After))
 		}
 	}
-	if v.State.Strict {
-		out = b.AppendStamps(out)
-	}
 	return out
 }
 
@@ -124,12 +142,15 @@ func appendBucket(out []byte, l *ledger.Ledger, v *roster.View, b *table.Bucket,
 type reader struct {
 	wire.Reader
 	strict  bool // true if the export has stamps
-	node    string
+	standIn rule.StandIn
 	names   []string
 	seq     uint64
-	until   int64
 	absence clock.Absence
 	holding tokenbucket.Holding
+
+	epochs      []clock.Epoch
+	boot        uint64
+	lostThrough int64
 }
 
 // readHead reads an export up to its first bucket.
@@ -140,7 +161,7 @@ func readHead(data []byte) (*reader, error) {
 	ok := in.strict || format == magic
 	in.absence.Incarnation = in.Uvarint()
 	in.seq = in.Uvarint()
-	in.until = in.amount()
+	in.standIn.UntilMillis = in.amount()
 	in.absence.To = in.amount()
 	in.absence.Ended = in.amount()
 	in.absence.Lost[0] = in.amount()
@@ -157,11 +178,28 @@ func readHead(data []byte) (*reader, error) {
 		length := int(in.Bounded(math.MaxUint8))
 		in.names = append(in.names, string(in.bytes(length)))
 	}
+	if in.strict {
+		in.readHistory()
+	}
 	if !ok || in.Bad || len(in.names) == 0 || in.absence.Incarnation == 0 {
 		return nil, ErrMalformed
 	}
-	in.node = in.names[0]
+	in.standIn.Node, in.standIn.Incarnation = in.names[0], in.absence.Incarnation
 	return in, nil
+}
+
+// readHistory reads the result of appendHistory.
+func (in *reader) readHistory() {
+	in.standIn.Long = in.Bounded(1) == 1
+	in.absence.LongLost = in.amount()
+	in.boot = in.Uvarint()
+	in.lostThrough = in.amount()
+	time := func() int64 { return min(max(int64(in.Uvarint()), clock.LongAgo), rule.MaxWireUnit) }
+	for range in.Bounded(clock.MaxEpochs) {
+		in.epochs = append(in.epochs, clock.Epoch{
+			From: time(), To: time(), MinWindow: time(), Ended: time(), Boot: in.Uvarint(), EarlierProcess: true,
+		})
+	}
 }
 
 // amount reads milliunits, or a time in milliseconds.
@@ -194,7 +232,7 @@ func (in *reader) fill(l *ledger.Ledger, t rule.Instant) error {
 			Tenant: rule.Tenant(in.Bounded(math.MaxUint32)),
 		}
 		rl := rule.Rule{
-			Window:    in.Bounded(rule.RecordedMillis / 1000),
+			Window:    in.Bounded(math.MaxInt32),
 			Algorithm: rule.Algorithm(in.Bounded(math.MaxUint8)),
 			Limit:     in.Bounded(rule.MaxLimit),
 		}
@@ -206,7 +244,7 @@ func (in *reader) fill(l *ledger.Ledger, t rule.Instant) error {
 				Content: in.amount(), Lent: in.amount(),
 			}
 		}
-		if in.Bad || !rule.ValidRule(&rl) {
+		if in.Bad || !rule.ValidRule(&rl) || !in.standIn.Moves(rule.SpanOf(rl.Window), rl.Algorithm) {
 			return ErrMalformed
 		}
 		if rl.Algorithm == rule.TokenBucket && !fits {
@@ -255,7 +293,7 @@ func (in *reader) fillBucket(l *ledger.Ledger, name *wire.BucketName, stock *tok
 			Lost:     in.Bounded(1) == 1,
 		}
 		for range in.Bounded(math.MaxUint16) {
-			c, holds, err := in.transfer(l)
+			c, holds, err := in.transfer(l, b)
 			switch {
 			case err != nil:
 				return err
@@ -278,11 +316,11 @@ func (in *reader) fillBucket(l *ledger.Ledger, name *wire.BucketName, stock *tok
 		w.Lost = w.Lost || got.Lost
 		w.Inexact = true // the export does not say which counts were inexact
 		w.Transfers = got.Transfers
-		// Reach the exported net by raising either Given or Received.
-		more := got.Net() - w.Net()
-		w.Given += max(more, 0)
-		w.Received += max(-more, 0)
+		w.SetNet(got.Net())
 		l.Persist(b, w)
+		for i := range w.Transfers {
+			l.PersistGrant(b, w, &w.Transfers[i])
+		}
 	}
 	if in.strict {
 		table.ReadStamps(&in.Reader, b)
@@ -294,8 +332,8 @@ func (in *reader) fillBucket(l *ledger.Ledger, name *wire.BucketName, stock *tok
 	return nil
 }
 
-// transfer reads a transfer counter, and reports whether it holds for l.
-func (in *reader) transfer(l *ledger.Ledger) (c wire.TransferCounter, holds bool, err error) {
+// transfer reads a transfer counter of b, and reports whether it holds for l.
+func (in *reader) transfer(l *ledger.Ledger, b *table.Bucket) (c wire.TransferCounter, holds bool, err error) {
 	name := in.names[in.Bounded(int64(len(in.names)-1))]
 	c = wire.TransferCounter{
 		Inc: in.Uvarint(), Value: in.amount(), Out: in.Bounded(1) == 1,
@@ -307,9 +345,9 @@ func (in *reader) transfer(l *ledger.Ledger) (c wire.TransferCounter, holds bool
 		return c, false, ErrMalformed
 	}
 	// The total of a transfer belongs to one incarnation. A stand-in continues that incarnation, but the restarted node does not. If
-	// it sent an old total again, the peer would credit it again. Only a grant that the node has received stays valid.
-	receivedGrant := c.Kind == wire.TransferGrant && !c.Out
+	// it sent an old total again, the peer would credit it again. Only a received or recorded grant stays valid.
+	lasting := c.Kind == wire.TransferGrant && (!c.Out || b.RecordsGrants())
 	// A stand-in needs all totals. Without them, it would credit a repeated packet a second time.
 	continues := l.Inc == in.absence.Incarnation && l.Disabled.Keeps(rule.MoveTransfers)
-	return c, receivedGrant || continues, nil
+	return c, lasting || continues, nil
 }

@@ -1,7 +1,6 @@
 package standin_test
 
 import (
-	"errors"
 	"testing"
 
 	"sluice/limiter/internal/rule"
@@ -29,23 +28,23 @@ func busy() *sim.Sim {
 
 func export(tb testing.TB, s *sim.Sim) []byte {
 	tb.Helper()
-	data, err := standin.Export(s.Nodes[0].Led, s.Instant(s.Nodes[0]), s.Now+60_000)
+	data, err := standin.Export(s.Nodes[0].Led, s.Instant(s.Nodes[0]), rule.StandIn{UntilMillis: s.Now + 60_000, Long: true})
 	if err != nil {
 		tb.Fatal(err)
 	}
 	return data
 }
 
-func TestShare_HoldsOnlyShortWindows(t *testing.T) {
+func TestShare_HoldsAllButLongTokenBuckets(t *testing.T) {
 	s := busy()
 	now := s.Instant(s.Nodes[1])
-	share, err := standin.Open(export(t, s), s.Nodes[1].Led, now)
+	share, err := standin.Open(export(t, s), s.Nodes[1].Led, nil, now)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, b := range s.Buckets {
 		want := rule.Undecided
-		if b.Rule.Window == 60 {
+		if b.Rule.Window == 60 || b.Rule.Algorithm != rule.TokenBucket {
 			want = rule.Admitted
 		}
 		if got := share.Peek(now, rule.Charge{Bucket: b.ID, Rule: b.Rule, Cost: 1}); got.Outcome != want {
@@ -61,9 +60,9 @@ func TestShare_EndsWhenRevoked(t *testing.T) {
 	s := busy()
 	data, host, state := export(t, s), s.Nodes[1], s.Log[len(s.Log)-1]
 	state.StandIns = []rule.StandIn{{Node: "n0", Incarnation: 1}}
-	host.Led.SetState(state)
-	if _, err := standin.Open(data, host.Led, s.Instant(host)); !errors.Is(err, standin.ErrUnsettled) {
-		t.Errorf("Open: %v, want %v", err, standin.ErrUnsettled)
+	share, err := standin.Open(data, host.Led, nil, s.Instant(host))
+	if err != nil || share.Follow(state) {
+		t.Errorf("the share goes on after its revocation, or Open has failed: %v", err)
 	}
 }
 
@@ -76,13 +75,17 @@ func TestShare_ObeysNoOrderToRefillTwice(t *testing.T) {
 	s.Advance(1)
 	s.SendUpdates(s.Nodes[0])
 	s.Advance(1)
-	// The order has filled the node's ten tokens. It spends them again.
+	// The node has obeyed the order, and its ten tokens stay spent.
 	spend := []rule.Charge{{Bucket: s.Buckets[tokens].ID, Rule: s.Buckets[tokens].Rule, Cost: 10}}
 	verdicts := make([]rule.Verdict, 1)
-	if outcome, _ := s.Nodes[0].Led.Take(s.Instant(s.Nodes[0]), spend, verdicts, nil, &wire.Outbox{}); outcome != rule.Admitted {
-		t.Fatalf("after the order: %+v", verdicts[0])
+	if outcome, _ := s.Nodes[0].Led.Take(s.Instant(s.Nodes[0]), spend, verdicts, nil, &wire.Outbox{}); outcome == rule.Admitted {
+		t.Fatalf("the order has refilled what the node knows to be spent: %+v", verdicts[0])
 	}
-	share, err := standin.Open(export(t, s), s.Nodes[1].Led, s.Instant(s.Nodes[1]))
+	data, err := standin.Export(s.Nodes[0].Led, s.Instant(s.Nodes[0]), rule.StandIn{UntilMillis: s.Now + 60_000})
+	if err != nil {
+		t.Fatal(err)
+	}
+	share, err := standin.Open(data, s.Nodes[1].Led, nil, s.Instant(s.Nodes[1]))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,11 +102,11 @@ func FuzzOpen(f *testing.F) {
 	f.Add(data[:len(data)-1])
 	f.Fuzz(func(t *testing.T, data []byte) {
 		now := s.Instant(s.Nodes[1])
-		share, err := standin.Open(data, s.Nodes[1].Led, now)
+		share, err := standin.Open(data, s.Nodes[1].Led, nil, now)
 		if err != nil {
 			return
 		}
-		if _, err := standin.Export(share.Ledger, now, share.UntilMillis); err != nil {
+		if _, err := standin.Export(share.Ledger, now, *share.StandIn); err != nil {
 			t.Errorf("shares that were opened cannot be exported: %v", err)
 		}
 	})

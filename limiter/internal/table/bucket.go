@@ -33,6 +33,8 @@ type Subwindow struct {
 	// Received is the number of milliunits that peers have transferred to this node. After a restart, it includes only those
 	// earlier transfers that were saved in the records file.
 	Received int64
+	// Earlier is the part of the net from before this node lost its share of the window. It is not recorded.
+	Earlier int64
 	// Transfers holds the running total of the transfers to and from each peer.
 	Transfers []wire.TransferCounter
 	// Slot is the slot of a fixed window in the records file, or NoSlot.
@@ -52,6 +54,13 @@ type Subwindow struct {
 
 // Net returns how many milliunits of this node's share the subwindow has consumed.
 func (w *Subwindow) Net() int64 { return w.Used + w.Given - w.Received }
+
+// SetNet sets the net by raising either Given or Received. Counters only rise, so that a crash cannot leave a record too low.
+func (w *Subwindow) SetNet(net int64) {
+	more := net - w.Net()
+	w.Given += max(more, 0)
+	w.Received += max(-more, 0)
+}
 
 // touched reports whether this node has spent or given away any units in the subwindow.
 func (w *Subwindow) touched() bool { return w.Used+w.Given > 0 }

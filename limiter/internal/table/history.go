@@ -184,8 +184,14 @@ func (tb *Table) expired(b *Bucket, n int64) bool {
 // lost if the node may have spent or lent in it but has no counters. This happens if an earlier process left no valid record, or
 // if the counters were dropped because of their age. An earlier process does not count if the replicated state waives its loss.
 func (tb *Table) lastLost(v *roster.View, b *Bucket, first, last int64) int64 {
+	atStandIn := tb.Absence.Load().LastLost(tb.History.Load(), b.Grid(), first, last, tb.SlackMillis, v.OwnLoss, v.Generation(&b.ID))
+	return max(atStandIn, tb.lastLostHere(v, b, first, last))
+}
+
+// lastLostHere is like lastLost, but leaves out what was lost at a stand-in.
+func (tb *Table) lastLostHere(v *roster.View, b *Bucket, first, last int64) int64 {
 	g, history, absence := b.Grid(), tb.History.Load(), tb.Absence.Load()
-	found := absence.LastLost(history, g, first, last, tb.SlackMillis, v.OwnLoss, v.Generation(&b.ID))
+	found := first - 1
 	if !tb.Disabled.Keeps(rule.RememberPastStarts) {
 		return found
 	}
@@ -243,6 +249,11 @@ func (tb *Table) lostWindow(b *Bucket, n int64) bool {
 	return b.Alg != rule.SlidingWindow && tb.AnyLost(b, n, n)
 }
 
+// lostForGood is like lostWindow, but false for a long window whose counters may still come back from a stand-in.
+func (tb *Table) lostForGood(b *Bucket, n int64) bool {
+	return tb.lostWindow(b, n) && (b.Span.Short() || tb.lastLostHere(&noView, b, n, n) == n)
+}
+
 // LostFor returns the number of subwindows for which this node has no share of b, because it cannot prove what it spent. They are
 // counted from subwindow n: 2 means that the node has a share again in subwindow n+2, and 0 means that it has one now.
 func (tb *Table) LostFor(v *roster.View, b *Bucket, n int64) int64 {
@@ -252,7 +263,7 @@ func (tb *Table) LostFor(v *roster.View, b *Bucket, n int64) int64 {
 		lost := w != nil && w.Lost
 		if !lost {
 			// The bucket's counters do not settle the question if a stand-in may have lent from this window too.
-			mayLack := w == nil || tb.Absence.Load().Touches(g, n)
+			mayLack := w == nil || tb.Absence.Load().Covers(g, n)
 			lost = mayLack && tb.lostWindow(b, n)
 		}
 		if lost && v.OwnLoss != nil && tb.lostWindow(b, n) {

@@ -27,7 +27,7 @@ import (
 //	           each subwindow · with packedStamps: the stamps (see stamps.Log.AppendPacked) · each peer
 //	subwindow  short form, if no flag is set and it directly follows the previous subwindow: whole units used <<1
 //	           long form: flags <<1 | 1 · its number minus the previous subwindow's number · used ·
-//	           each if its flag is set: slot · given · received · Refused (1) · number of transfer counters, and each counter
+//	           each if its flag is set: slot · given · received · earlier · Refused (1) · number of transfer counters, and each counter
 //	counter    peer <<3 | kind <<1 | out · for a grant: After (1) · incarnation · value
 //	peer       peer <<4 | flags · each if its flag is set: subwindow number minus the previous one · limit ·
 //	           Denied (1) and AskSubwindow minus the peer's subwindow number ·
@@ -70,6 +70,7 @@ const (
 	winRefused   = 1 << 6
 	winSlotOther = 1 << 7 // The subwindow's record is not in the bucket's first slot, so the field Slot is stored.
 	winIsLost    = 1 << 8
+	winEarlier   = 1 << 9
 )
 
 // These are the flags of a packed PeerState.
@@ -221,7 +222,8 @@ func appendSubwindow(p []byte, w *Subwindow, main int32, before int64) []byte {
 		flagIf(w.Inexact, winInexact) |
 		flagIf(w.Audited, winAudited) |
 		flagIf(w.Refused != 0, winRefused) |
-		flagIf(w.Lost, winIsLost)
+		flagIf(w.Lost, winIsLost) |
+		flagIf(w.Earlier != 0, winEarlier)
 	if w.Slot != NoSlot {
 		flags |= flagIf(w.Slot == main, winSlotMain) | flagIf(w.Slot != main, winSlotOther)
 	}
@@ -239,6 +241,9 @@ func appendSubwindow(p []byte, w *Subwindow, main int32, before int64) []byte {
 	}
 	if flags&winReceived != 0 {
 		p = appendMilliunits(p, w.Received)
+	}
+	if flags&winEarlier != 0 {
+		p = appendMilliunits(p, w.Earlier)
 	}
 	if flags&winRefused != 0 {
 		p = append(p, w.Refused)
@@ -434,6 +439,9 @@ func (u *unpacker) subwindow(w *Subwindow, main int32, before int64) (transfers 
 	}
 	if flags&winReceived != 0 {
 		w.Received = u.milliunits()
+	}
+	if flags&winEarlier != 0 {
+		w.Earlier = u.milliunits()
 	}
 	if flags&winRefused != 0 {
 		w.Refused = u.byte()

@@ -17,7 +17,7 @@ func TestPacked_KnowsEveryField(t *testing.T) {
 		want string
 	}{
 		{Bucket{}, "ID Span Alg Overflow Strict Live Dirty recent SkipSweep NoTenant Index Tenant dirtyKind ListAt Limit Subwindows Headroom Stamps Slots rank Peers transfers Ask Tokens Spare First"},
-		{Subwindow{}, "N Used Given Received Transfers Slot Lost Inexact Audited Refused"},
+		{Subwindow{}, "N Used Given Received Earlier Transfers Slot Lost Inexact Audited Refused"},
 		{wire.TransferCounter{}, "Value Inc Peer Out Kind After"},
 		{wire.Counters{}, "N Limit Base Wait Lost Inexact Ages Subwindows Oldest Newest"},
 		{PeerState{}, "Peer Denied Unanswered Inc Seq AskSeq AskSubwindow AskWant AskSent BackoffUntil Counters"},

@@ -124,64 +124,79 @@ func NewRecords(words []uint64, slots int, boot string, lostThrough int64) *Reco
 // result lostThrough is the time up to which records may be missing, in Unix milliseconds. The result ok is false if words is not
 // a records file, is damaged, or has another version or boot ID.
 func OpenRecords(words []uint64, boot string) (r *RecordFile, restored []Record, lostThrough int64, ok bool) {
-	if len(words) < mapped.HeaderWords {
+	if !validHeader(words) {
 		return nil, nil, 0, false
 	}
-	slots := words[2]
-	intact := words[0] == clock.RecordMagic && words[1] == recordVersion && words[5] == clock.HashWords(words[:5]...)
-	sizeMatches := slots <= mapped.MaxSlots && uint64(len(words)) == mapped.HeaderWords+slots*mapped.SlotWords
-	if !intact || !sizeMatches || words[WordUsed] > slots {
+	r = &RecordFile{Words: words, slots: int(words[2]), backed: int(words[2])}
+	if !r.ofBoot(boot) {
 		return nil, nil, 0, false
 	}
-	if b0, b1 := BootWords(boot); words[3] != b0 || words[4] != b1 {
-		return nil, nil, 0, false
-	}
-	r = &RecordFile{Words: words, slots: int(slots), backed: int(slots)}
 	for i := int32(words[WordUsed]) - 1; i >= 0; i-- {
-		s := r.slot(i)
-		if s[0] == 0 {
+		if r.slot(i)[0] == 0 {
 			r.pushFree(i)
 			continue
 		}
-		shape := uint32(s[0] >> 32)
-		w := Record{
-			Slot: i, Span: rule.SpanOf(int64(shape & (1<<shapeAlg - 1))), Alg: rule.Algorithm(shape >> shapeAlg & 15),
-			Overflow: shape&shapeOverflow != 0,
-		}
-		w.Sliding = w.Alg == algSubwindows
-		if w.Sliding {
-			w.Alg = rule.SlidingWindow
-			w.Lane = r.lane(i)
-		}
-		rl := rule.Rule{Window: w.Span.Window(), Algorithm: w.Alg}
-		validLane := w.Lane>>3 <= CountBorrowed && w.Lane&7 < countBytes
-		if w.Lane.IsGrant() {
-			validLane = s[5] <= uint64(rule.MaxWireUnit)
-		}
-		if uint32(s[0]) != slotCheck(shape, s[1], s[2]) || !rule.ValidRule(&rl) || !validLane {
+		had := len(restored)
+		restored, ok = r.appendSlot(restored, i)
+		if !ok {
 			return nil, nil, 0, false
 		}
 		r.inUse++
-		PutWords(&w.ID, s[1], s[2])
-		had := len(restored)
-		switch {
-		case w.Lane.IsGrant():
-			w.grant = r.grant(i)
-			w.N = w.grant.n
-			restored = append(restored, w)
-		case w.Sliding:
-			restored = r.appendDigits(restored, w)
-		default:
-			restored, ok = r.appendWindows(restored, w)
-			if !ok {
-				return nil, nil, 0, false
-			}
-		}
 		if len(restored) == had { // The process claimed the slot, but died before it stored a count.
 			r.vacate(i)
 		}
 	}
 	return r, restored, int64(words[wordLost]), true
+}
+
+// validHeader reports whether words is a records file of this version, with an intact header and the size that it names.
+func validHeader(words []uint64) bool {
+	if len(words) < mapped.HeaderWords {
+		return false
+	}
+	slots := words[2]
+	intact := words[0] == clock.RecordMagic && words[1] == recordVersion && words[5] == clock.HashWords(words[:5]...)
+	sizeMatches := slots <= mapped.MaxSlots && uint64(len(words)) == mapped.HeaderWords+slots*mapped.SlotWords
+	return intact && sizeMatches && words[WordUsed] <= slots
+}
+
+// ofBoot reports whether the file was written under this boot ID.
+func (r *RecordFile) ofBoot(boot string) bool {
+	b0, b1 := BootWords(boot)
+	return r.Words[3] == b0 && r.Words[4] == b1
+}
+
+// appendSlot appends the records of the used slot i to restored. The result ok is false if the slot is damaged.
+func (r *RecordFile) appendSlot(restored []Record, i int32) (_ []Record, ok bool) {
+	s := r.slot(i)
+	shape := uint32(s[0] >> 32)
+	w := Record{
+		Slot: i, Span: rule.SpanOf(int64(shape & (1<<shapeAlg - 1))), Alg: rule.Algorithm(shape >> shapeAlg & 15),
+		Overflow: shape&shapeOverflow != 0,
+	}
+	w.Sliding = w.Alg == algSubwindows
+	if w.Sliding {
+		w.Alg = rule.SlidingWindow
+		w.Lane = r.lane(i)
+	}
+	rl := rule.Rule{Window: w.Span.Window(), Algorithm: w.Alg}
+	validLane := w.Lane>>3 <= CountBorrowed && w.Lane&7 < countBytes
+	if w.Lane.IsGrant() {
+		validLane = s[5] <= uint64(rule.MaxWireUnit)
+	}
+	if uint32(s[0]) != slotCheck(shape, s[1], s[2]) || !rule.ValidRule(&rl) || !validLane {
+		return nil, false
+	}
+	PutWords(&w.ID, s[1], s[2])
+	switch {
+	case w.Lane.IsGrant():
+		w.grant = r.grant(i)
+		w.N = w.grant.n
+		return append(restored, w), true
+	case w.Sliding:
+		return r.appendDigits(restored, w), true
+	}
+	return r.appendWindows(restored, w)
 }
 
 // appendWindows appends a copy of w to restored for each fixed window in the slot w.Slot. The result ok is false if

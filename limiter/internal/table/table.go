@@ -90,8 +90,8 @@ type Table struct {
 	History atomic.Pointer[clock.History]
 	// Absence says what this node knows of the time in which a stand-in held its shares. It is nil if none ever did.
 	Absence atomic.Pointer[clock.Absence]
-	// ShortOnly is true in the table that a stand-in keeps for a stopped node. It has no buckets with longer windows.
-	ShortOnly bool
+	// StandIn is not nil in the table that a stand-in keeps for a stopped node. That table has only the buckets that have moved.
+	StandIn *rule.StandIn
 	// View is the node's current view of the replicated state: the rosters, the horizon and the resets.
 	View atomic.Pointer[roster.View]
 	// Peers assigns a number to each node, and tracks when each node last sent a packet.
@@ -122,6 +122,7 @@ type Config struct {
 	StartMono   int64 // the monotonic clock when the process started, in nanoseconds
 	Records     *RecordFile
 	Restored    []Record          // the records that earlier processes left in the records file
+	Salvaged    []Spent           // what a records file showed that cannot be trusted to be complete
 	Tokens      *mapped.TokenFile // the token file, or nil if the node keeps no files
 }
 
@@ -265,7 +266,7 @@ func (tb *Table) Obtain(sh *Shard, id *rule.BucketID, rl rule.Rule, tenant rule.
 		b.NoTenant = b.NoTenant && tenant == 0
 		return b
 	}
-	if tb.ShortOnly && !rule.SpanOf(rl.Window).Short() {
+	if tb.StandIn != nil && !tb.StandIn.Moves(rule.SpanOf(rl.Window), rl.Algorithm) {
 		return nil
 	}
 	fits := tb.fits(sh, id, tenant, remote)
@@ -332,7 +333,7 @@ func (tb *Table) ChargeOverflow(sh *Shard, b *Bucket) {
 		// In a sliding window, b may have a count already. A crash may have left that count too low, so the greater one is used.
 		own := b.Open(w.N)
 		own.Used = max(own.Used, w.Used)
-		own.Lost = w.Lost || tb.lostWindow(b, w.N)
+		own.Lost = w.Lost || tb.lostForGood(b, w.N)
 		own.Inexact = true // The units may be other clients', so the auditor must not count them.
 	}
 }
@@ -383,7 +384,7 @@ func (tb *Table) Subwindow(b *Bucket, n int64) *Subwindow {
 		return nil
 	}
 	w := b.Open(n)
-	w.Lost = tb.lostWindow(b, n)
+	w.Lost = tb.lostForGood(b, n)
 	return w
 }
 

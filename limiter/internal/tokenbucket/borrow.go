@@ -184,7 +184,7 @@ func (bs *Buckets) lenders(
 			continue
 		}
 		recentlyDenied := k != nil && t.Mono < k.BackoffUntil
-		if recentlyDenied || bs.Peers.At(peer).Avoid(b.Span, t.Mono) {
+		if recentlyDenied || bs.Peers.At(peer).Avoid(b.Span, b.Alg, t.Mono) {
 			continue
 		}
 		if k != nil && k.AskSeq != 0 && t.Mono < k.AskMono+rule.LeaseNanos/2 {
@@ -334,7 +334,7 @@ func (bs *Buckets) askLenders(
 	for pos, peer := range r.Peers {
 		k := peerTokens(tr, peer)
 		mayPoll := k != nil && k.AskSeq == 0 && t.Mono-k.AskSent >= table.PollNanos
-		if mayPoll && !r.Left(pos) && !bs.Peers.At(peer).Avoid(b.Span, t.Mono) {
+		if mayPoll && !r.Left(pos) && !bs.Peers.At(peer).Avoid(b.Span, b.Alg, t.Mono) {
 			bs.askTokens(sh, b, r, pos, rl, need, 0, t, out)
 		}
 	}

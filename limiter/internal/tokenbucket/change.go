@@ -203,7 +203,7 @@ func (bs *Buckets) announceRule(sh *table.Shard, b *table.Bucket, t rule.Instant
 	for pos, peer := range r.Peers {
 		k := peerTokensOf(b.Tokens, peer)
 		justAsked := due == 0 && k != nil && k.AskSent != 0 && t.Mono-k.AskSent <= table.StaleNanos
-		if pos != r.Self && !r.Left(pos) && !justAsked && !bs.Peers.At(peer).Avoid(b.Span, t.Mono) {
+		if pos != r.Self && !r.Left(pos) && !justAsked && !bs.Peers.At(peer).Avoid(b.Span, b.Alg, t.Mono) {
 			bs.askTokens(sh, b, r, pos, &rl, max(due, 1), 0, t, out)
 		}
 	}

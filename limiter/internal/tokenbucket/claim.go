@@ -220,7 +220,7 @@ func (bs *Buckets) makeClaims(to []addressedClaim, c *claim, b *table.Bucket, ps
 		lack := lackOf(b, r, pos, tk.At)
 		wait = min(wait, NanosUntil(lack, 0, max(peerRate(r, pos, tk.Limit), 1), b.Span.Nanos()))
 		// A silent peer would get a part of the claim, and that part would stay unfilled.
-		spills := lack == 0 && !bs.Peers.At(peer).Avoid(b.Span, tk.At)
+		spills := lack == 0 && !bs.Peers.At(peer).Avoid(b.Span, b.Alg, tk.At)
 		if spills && free > 0 && age > 0 && uint64(e.Until) <= uint64(wire.MaxRefillNumber) {
 			to = append(to, addressedClaim{peer, e})
 			if bs.Without.Keeps(rule.RememberClaims) {

@@ -65,7 +65,7 @@ func (bs *Buckets) explainLoans(b *table.Bucket, ps *roster.Phases, t rule.Insta
 		p := bs.Peers.At(k.Peer)
 		view := rule.PeerView{
 			Peer: p.ID, Window: e.Window, Owing: k.AskSeq != 0,
-			Silent: p.Avoid(b.Span, t.Mono), QuietMillis: max(k.BackoffUntil-t.Mono, 0) / 1e6,
+			Silent: p.Avoid(b.Span, b.Alg, t.Mono), QuietMillis: max(k.BackoffUntil-t.Mono, 0) / 1e6,
 		}
 		if pos := r.Position(k.Peer); pos >= 0 {
 			view.Base = rule.Milli(peerBurst(b, r, pos, e.Rule.Burst))

@@ -1,6 +1,7 @@
 package tokenbucket
 
 import (
+	"maps"
 	"slices"
 
 	"sluice/limiter/internal/roster"
@@ -81,11 +82,83 @@ func (tl *timeline) orderedAfterStart(v *roster.View) bool {
 	return true
 }
 
-// refillShare adds this node's own capacity to b's content, at the start of a phase whose field Full is set.
-func refillShare(b *table.Bucket, p *roster.Phase, limit, burst int64) {
-	tk := b.Tokens
+// lack is the number of milliunits that a share lacked at a monotonic time.
+type lack struct{ milliunits, mono int64 }
+
+// HeardOf calls add if the peer's share of b is not full, according to an update of one of its processes before the incarnation inc.
+func (bs *Buckets) HeardOf(b *table.Bucket, peer uint16, inc uint64, t rule.Instant, add func(*table.Spent)) {
+	r := bs.Phases.Load().Roster()
+	if b.Tokens == nil || r.Position(peer) < 0 {
+		return
+	}
+	if k := peerTokensOf(b.Tokens, peer); k != nil && k.Inc < inc {
+		if missing := lackOf(b, r, r.Position(peer), t.Mono); missing > 0 {
+			add(&table.Spent{ID: b.ID, Tenant: b.Tenant, Span: b.Span, Alg: b.Alg, Limit: b.Tokens.Limit, Burst: b.Tokens.Burst, Net: missing})
+		}
+	}
+}
+
+// Learn notes what this node's shares lacked before it lost its tokens, so that a restore does not refill that. Calls must not overlap.
+// The caller must hold no shard's lock.
+func (bs *Buckets) Learn(t rule.Instant, list []table.Spent) {
+	if len(list) == 0 {
+		return
+	}
+	all := map[rule.BucketID]lack{}
+	if known := bs.lacking.Load(); known != nil {
+		maps.Copy(all, *known)
+	}
+	for i := range list {
+		if s := &list[i]; s.Net > all[s.ID].milliunits {
+			all[s.ID] = lack{milliunits: s.Net, mono: t.Mono}
+			bs.recordAsSpent(s, t)
+		}
+	}
+	bs.lacking.Store(&all)
+}
+
+// recordAsSpent gives a bucket a record. After a restore, a bucket without one counts as full.
+func (bs *Buckets) recordAsSpent(s *table.Spent, t rule.Instant) {
+	sh, rl := &bs.Shards[rule.ShardOf(&s.ID)], s.Rule()
+	sh.Mu.Lock()
+	defer sh.Mu.Unlock()
+	if sh.Closed {
+		return
+	}
+	defer bs.Trim(sh, t.Mono)
+	if b := bs.Obtain(sh, &s.ID, rl, s.Tenant, true); b != nil && b.Is(&rl) {
+		if b.Tokens != nil {
+			rl = tokenName(b).Rule // a request may have brought a newer rule
+		}
+		bs.refill(b, bs.observe(bs.View.Load(), t), &rl, t.Mono)
+		noteSpent(b.Tokens)
+		bs.Evidence.recordTokens(b, &b.ID)
+		markDirty(sh, b)
+	}
+}
+
+// refillShare obeys an order to fill b, at the start of the last of the given phases. It adds what the node lacks for want of proof,
+// and not what it is known to have spent.
+func (bs *Buckets) refillShare(b *table.Bucket, phases []roster.Phase, limit, burst int64) {
+	tk, p := b.Tokens, &phases[len(phases)-1]
 	own := ownCap(b, p, limit, burst)
-	tk.Content += own
+	gain := own
+	unproven := bs.startedEmpty || bs.RanBefore && !bs.Evidence.recordsTokens(b)
+	if tk.Spent && !unproven {
+		gain = 0 // only the growth of its share has started empty
+		for i := range phases {
+			if len(phases[i].Rosters) > 0 {
+				gain = max(gain, own-ownCap(b, &phases[i], limit, burst))
+			}
+		}
+	}
+	if known := bs.lacking.Load(); known != nil {
+		if l := (*known)[b.ID]; l.milliunits > 0 {
+			refilled := rule.MulFloor(max(p.Mono-l.mono, 0), ownRate(b, p, limit), b.Span.Nanos())
+			gain = min(gain, max(own-max(l.milliunits-refilled, 0)-tk.Content, 0))
+		}
+	}
+	tk.Content += gain
 	applyCap(tk, own+Borrowed(tk))
 	markInexact(tk, limit, b.Span.Nanos()) // Even if this node has spent nothing, its peers may have.
 }

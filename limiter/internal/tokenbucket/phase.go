@@ -12,7 +12,7 @@ const (
 	// maxPhases is the number of phases that a node remembers. A phase is a period with unchanged rosters. The node does not know
 	// its shares before the oldest remembered phase. So it assumes that its buckets were empty when that phase began, unless the
 	// phase's field Full is set.
-	maxPhases = 8
+	maxPhases = 12
 	// stepBack is how far the wall clock may go back, in milliseconds, before the node checks again which rosters are in force.
 	// Small backward steps are normal, because one goroutine may use an older clock reading than another has just used.
 	stepBack = int64(500)
@@ -27,6 +27,16 @@ type timeline struct {
 	// Phases lists this node's recent phases. A phase is a period in which the same rosters determine the node's share of the
 	// token buckets.
 	Phases atomic.Pointer[roster.Phases]
+	// switched is the outcome of the latest attempt to end a roster's pause early (see switch.go), or nil.
+	switched atomic.Pointer[switchOutcome]
+}
+
+// unused returns the summary of the latest switch to a new roster, or nil.
+func (tl *timeline) unused() *roster.SpendSummary {
+	if done := tl.switched.Load(); done != nil {
+		return done.summary
+	}
+	return nil
 }
 
 // Load initializes bs when the node starts. After a restart, peers may still hold tokens that the previous process lent them.
@@ -44,6 +54,7 @@ func (bs *Buckets) Load(tb *table.Table, c *table.Config) {
 	} else if bs.RanBefore {
 		bs.EmptyUntil = mono + rule.LeaseNanos + rule.GraceNanos
 	}
+	bs.startedEmpty = bs.RanBefore && (c.Tokens == nil || c.Tokens.Since > -rule.Forever)
 	bs.Phases.Store(&roster.Phases{List: []roster.Phase{{Mono: mono}}, HeirMono: rule.Forever, UntilMono: rule.Forever})
 }
 
@@ -88,7 +99,7 @@ func (tl *timeline) observe(v *roster.View, t rule.Instant) *roster.Phases {
 			return p // The first phase has no roster, and so no share. It lasts until the earlier leases have ended.
 		}
 		unexpired := t.Millis >= p.From && t.Millis < p.Until && t.Mono < p.UntilMono
-		if p.View == v && unexpired && p.AwayUntil == tl.awayUntil() {
+		if p.View == v && unexpired && p.AwayUntil == tl.awayUntil() && p.Unused == tl.unused() {
 			return p
 		}
 		q := tl.nextPhase(p, v, t)
@@ -147,7 +158,14 @@ func (tl *timeline) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) 
 	if away {
 		q.Until = min(q.Until, q.AwayUntil)
 	}
-	if q.First == p.First && q.Last == p.Last && heir == last.Inherits && away == last.Away && !refill {
+	// A summary begins only one series of phases, because its tokens must be taken over only once.
+	q.Unused = tl.unused()
+	unused := q.Unused
+	firstOrOngoing := unused != p.Unused || unused == last.Unused
+	if unused != nil && (!firstOrOngoing || len(rosters) != 2 || rosters[1].Index != unused.Roster) {
+		unused = nil
+	}
+	if q.First == p.First && q.Last == p.Last && heir == last.Inherits && away == last.Away && unused == last.Unused && !refill {
 		return q
 	}
 
@@ -170,11 +188,14 @@ func (tl *timeline) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) 
 		if before < 0 {
 			list = append(list, roster.Phase{Mono: mono})
 		} else if before < oldest {
-			since := v.Rosters[before : newest+1]
-			list = append(list, roster.Phase{Mono: mono, Rosters: since, Inherits: heir && wasHeir})
+			since := roster.Phase{Mono: mono, Rosters: v.Rosters[before : newest+1], Inherits: heir && wasHeir}
+			if q.Last == p.Last {
+				since.Unused = last.Unused // only the pause has ended
+			}
+			list = append(list, since)
 		}
 	}
-	list = append(list, roster.Phase{Mono: mono, Full: refill, Rosters: rosters, Inherits: heir, Away: away})
+	list = append(list, roster.Phase{Mono: mono, Full: refill, Rosters: rosters, Inherits: heir, Away: away, Unused: unused})
 	q.List = list[max(len(list)-maxPhases, 0):]
 	return q
 }

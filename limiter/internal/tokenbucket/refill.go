@@ -231,8 +231,11 @@ func (bs *Buckets) accruePhases(b *table.Bucket, ps *roster.Phases, now, limit, 
 			}
 		}
 		if next != nil && to == next.Mono {
+			if next.Unused != p.Unused {
+				bs.takeOver(b, ps, p, next, limit, burst)
+			}
 			if next.Full {
-				refillShare(b, next, limit, burst)
+				bs.refillShare(b, ps.List[:i+2], limit, burst)
 			}
 			i++
 			continue

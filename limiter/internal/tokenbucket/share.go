@@ -31,9 +31,12 @@ func minPortion(b *table.Bucket, p *roster.Phase, units int64, ofBurst bool) int
 	if p.Away && b.Span.Short() {
 		return 0 // A stand-in may still lend this share, so using it here too would double it.
 	}
-	share := rule.Forever
-	for i := range p.Rosters {
-		r, reserved := &p.Rosters[i], int64(0)
+	share, rosters := rule.Forever, p.Rosters
+	if skipsPause(b, p) {
+		rosters = rosters[1:]
+	}
+	for i := range rosters {
+		r, reserved := &rosters[i], int64(0)
 		if ofBurst {
 			reserved = r.Reserved(units)
 		}

@@ -205,25 +205,10 @@ func (ev *Evidence) BeginSummary(t rule.Instant) *roster.SpendSummary {
 // If c lacks the answer of a former member of the roster, that node may have spent any amount. The summary then reaches back only
 // to the end of that node's share.
 func (ev *Evidence) EndSummary(t rule.Instant, c *roster.SpendSummary, running []string) bool {
-	v := ev.tb.View.Load()
-	if v.Newest() != c.Roster || t.Mono-c.At > mapped.RecordMargin/2 {
+	rosters := ev.tb.View.Load().Rosters
+	if len(rosters) == 0 || !ev.closeSummary(t, c, running, rosters[len(rosters)-1:]) {
 		return false
 	}
-	lacks := func(r *roster.Version, nodes []string) bool {
-		return ev.tb.Disabled.Keeps(rule.SummaryOfAll) &&
-			slices.ContainsFunc(r.Peers, func(p uint16) bool { return !slices.Contains(nodes, ev.tb.Peers.At(p).ID) })
-	}
-	i := len(v.Rosters) - 1
-	if lacks(&v.Rosters[i], running) {
-		return false
-	}
-	for i > 0 && !lacks(&v.Rosters[i-1], c.Nodes) {
-		i--
-	}
-	if from := v.Rosters[i].From; from != 0 {
-		c.Known = min(c.Known, min(c.Taken-from-ev.timeline.PauseMillis(), rule.MaxRefill/1e6)*1e6)
-	}
-	c.Ended = t.Mono + 1
 	list := []*roster.SpendSummary{c}
 	for _, old := range ev.Summaries() {
 		reachesFurther := old.Known+c.At-old.At > c.Known
@@ -235,6 +220,31 @@ func (ev *Evidence) EndSummary(t rule.Instant, c *roster.SpendSummary, running [
 	if len(c.Ages) > 1 {
 		ev.tb.MarkAllDirty() // The summary may have refilled buckets, so gossip their state again.
 	}
+	return true
+}
+
+// closeSummary completes the fields of the cluster's summary c. It reports false if the roster has changed, if collecting took too
+// long, or if a node of the needed rosters is not in running.
+func (ev *Evidence) closeSummary(t rule.Instant, c *roster.SpendSummary, running []string, needed []roster.Version) bool {
+	v := ev.tb.View.Load()
+	if v.Newest() != c.Roster || t.Mono-c.At > mapped.RecordMargin/2 {
+		return false
+	}
+	lacks := func(r *roster.Version, nodes []string) bool {
+		return ev.tb.Disabled.Keeps(rule.SummaryOfAll) &&
+			slices.ContainsFunc(r.Peers, func(p uint16) bool { return !slices.Contains(nodes, ev.tb.Peers.At(p).ID) })
+	}
+	if slices.ContainsFunc(needed, func(r roster.Version) bool { return lacks(&r, running) }) {
+		return false
+	}
+	i := len(v.Rosters) - 1
+	for i > 0 && !lacks(&v.Rosters[i-1], c.Nodes) {
+		i--
+	}
+	if from := v.Rosters[i].From; from != 0 {
+		c.Known = min(c.Known, min(c.Taken-from-ev.timeline.PauseMillis(), rule.MaxRefill/1e6)*1e6)
+	}
+	c.Ended = t.Mono + 1
 	return true
 }
 

@@ -34,6 +34,10 @@ type Buckets struct {
 	ticked atomic.Int64
 	// received is what this process has taken over from a stopped node or from its stand-in, or nil.
 	received atomic.Pointer[received]
+	// startedEmpty is true if this process had no proof of what its recorded buckets held at its start.
+	startedEmpty bool
+	// lacking holds what the peers knew to be missing from this node's shares before it lost its tokens, or nil.
+	lacking atomic.Pointer[map[rule.BucketID]lack]
 	// births counts the token buckets that this process has created. Each takes the count as its serial number (Tokens.Birth).
 	births atomic.Int64
 	// claims lists, for each shard, the buckets for which this node claims the refill that its peers spill (see claim.go).
@@ -180,7 +184,7 @@ func (bs *Buckets) Report(
 	rule.SetReset(verdict, t.Millis+rule.CeilDiv(wait, 1e6))
 	switch {
 	case held >= c.Cost*rule.Unit: // The tokens seem to exist, but this node did not get them.
-		why = v.Reach(bs.Peers, b.Span, t.Millis, t.Millis, t.Mono)
+		why = v.Reach(bs.Peers, b.Span, b.Alg, t.Millis, t.Millis, t.Mono)
 	case blameLostTokens(v, b, c, held, t):
 		why = rule.ReasonLost
 	case own == 0 && t.Mono < bs.EmptyUntil:

@@ -29,7 +29,7 @@ func (bs *Buckets) unclaimed(b *table.Bucket, ps *roster.Phases) int64 {
 	}
 	var rate int64
 	for pos, peer := range r.Peers {
-		if pos != r.Self && !bs.Peers.At(peer).Avoid(b.Span, tk.At) && lackOf(b, r, pos, tk.At) == 0 {
+		if pos != r.Self && !bs.Peers.At(peer).Avoid(b.Span, b.Alg, tk.At) && lackOf(b, r, pos, tk.At) == 0 {
 			rate += peerRate(r, pos, tk.Limit)
 		}
 	}

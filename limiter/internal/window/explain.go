@@ -113,7 +113,7 @@ func explainPeers(tb *table.Table, b *table.Bucket, t rule.Instant, e *rule.Expl
 		e.Peers = append(e.Peers, rule.PeerView{
 			Peer: p.ID, Window: k.N / g.Subwindows,
 			Base: rule.Milli(k.Base), Used: rule.Milli(used), Net: rule.Milli(load + net),
-			Owing: k.Unanswered, Silent: p.Avoid(b.Span, t.Mono), QuietMillis: max(k.BackoffUntil-t.Mono, 0) / 1e6,
+			Owing: k.Unanswered, Silent: p.Avoid(b.Span, b.Alg, t.Mono), QuietMillis: max(k.BackoffUntil-t.Mono, 0) / 1e6,
 		})
 	}
 }

@@ -64,7 +64,7 @@ func (ws *Windows) mergePacked(
 // If b has no counters in the current window, Encode normally appends nothing. But an heir that knows b's limit reports b anyway,
 // because its report includes the usage of the removed node.
 //
-// Encode must not read b.Peers, which the caller may have left undecoded.
+// Only an heir's counts depend on b.Peers, so any other caller may leave them undecoded.
 func (ws *Windows) Encode(
 	sh *table.Shard, v *roster.View, b *table.Bucket, t rule.Instant, p *table.UpdatePacket,
 ) bool {

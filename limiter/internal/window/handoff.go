@@ -90,6 +90,7 @@ func addInheritedUsage(tb *table.Table, s *usageBySubwindow, v *roster.View, b *
 			s.used[0] += min(taken(leave.List, b, n), share)
 			s.foreign = true
 		} else if inherits(tb, v, k, b, n) {
+			addHeardUsage(s, v, k, b)
 			eachInherited(leave, b, n, func(sub int64, e *roster.HandoffEntry) {
 				if sub > n && !tb.Disabled.Keeps(rule.CountSubwindowsAhead) {
 					return

@@ -33,6 +33,12 @@ func (ws *Windows) Load(tb *table.Table, c *table.Config) {
 		}
 		ws.Trim(sh, 0)
 	}
+	self, _ := tb.Peers.Find(tb.Self)
+	for i := range c.Salvaged {
+		if !c.Pledges || !c.Salvaged[i].Span.Pledged() { // a pledge covers the same units
+			ws.Learn(rule.Instant{}, self, &c.Salvaged[i])
+		}
+	}
 }
 
 // ResumeGrants reads the grants that earlier processes have recorded. Load cannot do that, because a record names its peer by a

@@ -50,7 +50,7 @@ func (ws *Windows) waitsWithoutShare(
 	left := ws.Remaining(sh, v, b, n, c.Rule.Limit)
 	for pos, peer := range r.Peers {
 		p := ws.Peers.At(peer)
-		down := ws.Absent(v, peer, t) || p.Skipped(t.Mono) || p.Stopped(b.Span)
+		down := ws.Absent(v, peer, t) || p.Skipped(t.Mono) || p.Stopped(b.Span, b.Alg)
 		if pos != r.Self && down {
 			left -= r.Holding(rule.LowHash(&b.ID), pos, c.Rule.Limit)
 		} else {

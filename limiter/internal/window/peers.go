@@ -82,8 +82,13 @@ func (ws *Windows) mergeReport(g rule.Grid, k *table.PeerState, h wire.Header, m
 		// no limit, and so does not know the bucket. Otherwise a lower count comes from a refund, and is true.
 		forgot := h.Inc != k.Inc || m.Lost || m.Limit == 0
 		for age := shift; forgot && age < min(int64(k.Ages)+shift, g.Subwindows+1); age++ {
-			if used := k.Subwindows[age-shift].Used; used > m.Subwindows[age].Used {
-				m.Set(age, used, m.Subwindows[age].Net)
+			before, now := k.Subwindows[age-shift], m.Subwindows[age]
+			if m.Lost && before.Net > max(now.Net, 0) {
+				now.Net = before.Net // the peer will ask what it had taken of its share (see known.go)
+				m.Set(age, now.Used, now.Net)
+			}
+			if before.Used > now.Used {
+				m.Set(age, before.Used, now.Net)
 				m.Inexact |= 1 << age
 				m.Newest = 0 // the hint does not cover these units
 			}
@@ -210,7 +215,7 @@ func (o *peerShare) spare(g rule.Grid, k *table.PeerState, n int64) int64 {
 // to be down, or has recently denied a loan for n. k is the peer's state, or nil.
 func (ws *Windows) askable(b *table.Bucket, peer uint16, k *table.PeerState, n int64, t rule.Instant) bool {
 	recentlyDenied := k != nil && t.Mono < k.BackoffUntil && k.AskSubwindow == n
-	return !ws.Peers.At(peer).Avoid(b.Span, t.Mono) && !recentlyDenied
+	return !ws.Peers.At(peer).Avoid(b.Span, b.Alg, t.Mono) && !recentlyDenied
 }
 
 // peerSpare returns the milliunits that the peer at position pos of r can lend, according to its last update. It returns 0 if

@@ -25,7 +25,7 @@ func (ws *Windows) refusal(
 	cost := c.Cost * rule.Unit
 	why = rule.ReasonUsedUp
 	if left >= c.Cost {
-		why = v.Reach(ws.Peers, b.Span, g.Begin(g.First(n)), g.Begin(n), t.Mono)
+		why = v.Reach(ws.Peers, b.Span, b.Alg, g.Begin(g.First(n)), g.Begin(n), t.Mono)
 		if why == rule.ReasonWait { // all holders answer
 			lost = lost || ws.blameLostLoan(sh, v, b, c, n)
 		} else {

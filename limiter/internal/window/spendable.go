@@ -80,7 +80,7 @@ func (ws *Windows) evaluate(
 		// the shares that it has inherited from removed nodes.
 		s := spendable{lost: true, wait: wait}
 		if w := b.Find(n); w != nil {
-			s.available = -w.Net() // the unused rest of a loan needs no share
+			s.available = w.Earlier - w.Net() // the unused rest of a loan needs no share
 		}
 		if taken, ok := ws.Book.recoverable(sh, v, b, n, limit); ok { // a pledge bounds what the lost counters held
 			base := ownShare(b, v.Governing(g.Begin(n)), limit) - taken

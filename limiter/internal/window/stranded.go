@@ -347,7 +347,7 @@ func (ws *Windows) nextInRoster(
 		peer := r.Peers[pos]
 		switch {
 		case pos == r.Self, r.Left(pos):
-		case ws.mayHaveEnded(peer, t), ws.Peers.At(peer).Avoid(b.Span, t.Mono), ReportsLoss(v, b, r, pos, n):
+		case ws.mayHaveEnded(peer, t), ws.Peers.At(peer).Avoid(b.Span, b.Alg, t.Mono), ReportsLoss(v, b, r, pos, n):
 			return 0, false
 		case !ok:
 			next, ok = peer, true
@@ -377,7 +377,7 @@ func (ws *Windows) transfer(
 	sh *table.Shard, b *table.Bucket, w *table.Subwindow, to wire.TransferCounter, amount int64,
 	t rule.Instant, out *wire.Outbox,
 ) bool {
-	if ws.Peers.At(to.Peer).Avoid(b.Span, t.Mono) {
+	if ws.Peers.At(to.Peer).Avoid(b.Span, b.Alg, t.Mono) {
 		return false
 	}
 	c := ws.debit(sh, b, w, to, amount)

@@ -63,6 +63,10 @@ func (ws *Windows) Try(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule
 	if s.undecided {
 		return rule.Undecided
 	}
+	if s.lost {
+		noteEarlier(b.Find(n))
+		s.available = max(s.available, 0)
+	}
 	// The shares add up to the limit, so spending more than is available could exceed it. After the limit was
 	// lowered, even a free share is not enough: another node may have spent more than its new share.
 	if cost > s.available || ws.exceedsLowered(sh, v, b, &s, n, c.Rule.Limit, cost) {

@@ -46,6 +46,21 @@ func (c *Counters) Set(age, used, net int64) {
 	}
 }
 
+// Raise raises the counts of subwindow n to at least used and net, in milliunits. The auditor then skips all subwindows.
+func (c *Counters) Raise(n, used, net int64) {
+	if n > c.N {
+		old := *c
+		*c = Counters{N: n, Limit: old.Limit}
+		for age := range min(int64(old.Ages), SentSubwindows-(n-old.N)) {
+			c.Set(age+n-old.N, old.Subwindows[age].Used, old.Subwindows[age].Net)
+		}
+	}
+	if age := c.N - n; age < SentSubwindows {
+		c.Set(age, max(used, c.Subwindows[age].Used), max(net, c.Subwindows[age].Net))
+	}
+	c.Inexact = AllInexact
+}
+
 // SumWindow adds up the window that ends with subwindow n. A subwindow's net is the share that it consumed: used + given −
 // received. The three results are in milliunits:
 //   - "used" is the amount spent in the whole window.

@@ -42,7 +42,7 @@ func AppendNote(b []byte, n *DebtNote) []byte {
 
 // Note reads a note that [AppendNote] wrote. A note with an invalid rule or a limit of 0 sets r.Bad.
 func (r *Reader) Note() DebtNote {
-	n := DebtNote{Bucket: r.bucketID()}
+	n := DebtNote{Bucket: r.BucketID()}
 	n.Rule = rule.Rule{
 		Limit:     r.Bounded(rule.MaxLimit),
 		Window:    r.Bounded(rule.MaxLimit),

@@ -86,8 +86,8 @@ func (r *Reader) Header() Header {
 	return Header{Kind: r.Byte(), Sender: r.Fixed64(), Inc: r.Fixed64(), Seq: r.Fixed64(), Clock: int64(r.Fixed64())}
 }
 
-// bucketID reads the 16 bytes of a bucket's ID.
-func (r *Reader) bucketID() (id rule.BucketID) {
+// BucketID reads the 16 bytes of a bucket's ID.
+func (r *Reader) BucketID() (id rule.BucketID) {
 	if len(r.B) < len(id) {
 		r.fail()
 		return id
@@ -109,7 +109,7 @@ func (r *Reader) tenant() (tenant rule.Tenant, none bool) {
 
 // Bucket reads the fields that [AppendBucket] wrote.
 func (r *Reader) Bucket() BucketName {
-	m := BucketName{ID: r.bucketID()}
+	m := BucketName{ID: r.BucketID()}
 	m.Tenant, _ = r.tenant()
 	m.Rule.Window = r.Bounded(math.MaxInt32)
 	m.Rule.Algorithm = rule.Algorithm(r.Byte())

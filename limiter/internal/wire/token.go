@@ -153,7 +153,7 @@ func AppendPeerTokens(b []byte, e *PeerTokens) []byte {
 
 // token reads the fields that appendToken wrote.
 func (r *Reader) token() TokenName {
-	m := TokenName{ID: r.bucketID()}
+	m := TokenName{ID: r.BucketID()}
 	m.Tenant, m.NoTenant = r.tenant()
 	m.Rule = rule.Rule{
 		Algorithm: rule.TokenBucket,

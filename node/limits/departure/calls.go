@@ -80,4 +80,5 @@ func (d *Departure) Register(s *peer.Server) {
 	s.HandleRequest("POST "+pathBequest, peer.Members, d.receivePart)
 	d.registerCensus(s)
 	d.registerStandIn(s)
+	d.registerLosses(s)
 }

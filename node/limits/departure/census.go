@@ -7,12 +7,14 @@ import (
 
 	"sluice/limiter"
 	"sluice/node/peer"
+	"sluice/node/wait"
 	"sluice/raftfsm/state"
 )
 
 const (
 	pathCensus     = "/v1/census"
 	pathLastCensus = "/v1/census/last"
+	pathSwitched   = "/v1/census/switched"
 	maxCensusBody  = limiter.MaxCensus + 16
 
 	censusTimeout = 5 * time.Second
@@ -20,6 +22,8 @@ const (
 	censusCalls = 8
 	// censusRest is the longest pause between attempts while a member does not answer.
 	censusRest = 16 * time.Second
+	// switchTimeout is how long a node waits for a roster to begin on its own clock, after it has begun on a caller's.
+	switchTimeout = time.Second
 	// lostEvery is how often a node looks for removed nodes without an heir.
 	lostEvery = 2 * time.Second
 )
@@ -32,7 +36,7 @@ func (d *Departure) KeepShares(ctx context.Context, lim *limiter.Limiter) {
 	var next, nextLost time.Time
 	for rest := time.Second; ; {
 		if time.Now().After(next) && lim.TakeCensus(func(add func(string, []byte)) {
-			d.askCensus(ctx, add)
+			d.askMembers(ctx, pathCensus, struct{}{}, maxCensusBody, anyMember, add)
 			next, rest = time.Now().Add(rest), min(2*rest, censusRest)
 		}) {
 			rest = time.Second
@@ -52,19 +56,54 @@ func (d *Departure) KeepShares(ctx context.Context, lim *limiter.Limiter) {
 	}
 }
 
-func (d *Departure) askCensus(ctx context.Context, add func(string, []byte)) {
+// KeepSwitching moves the token buckets to their new holders as soon as a roster begins. It returns when ctx ends.
+func (d *Departure) KeepSwitching(ctx context.Context, lim *limiter.Limiter) {
+	changed, cancel := d.changes()
+	defer cancel()
+	for done := uint64(0); ; {
+		var begins <-chan time.Time
+		if rosters := d.fsm.Limiter().Rosters; len(rosters) > 1 && rosters[len(rosters)-1].Index > done {
+			newest := rosters[len(rosters)-1]
+			if left := time.UnixMilli(newest.From).Sub(d.clock()); left > 0 {
+				begins = time.After(left)
+			} else {
+				done = newest.Index
+				d.switchRoster(ctx, lim, newest.Index)
+			}
+		}
+		select {
+		case <-begins:
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (d *Departure) switchRoster(ctx context.Context, lim *limiter.Limiter, index uint64) {
+	if d.fsm.Level() >= state.Level16 {
+		lim.Switch(index, func(add func(string, []byte)) { d.askMembers(ctx, pathSwitched, index, maxCensusBody, d.gossip.IsAlive, add) })
+	}
+}
+
+func anyMember(string) bool { return true }
+
+// askMembers calls the chosen members other than this node, and passes their answers to add, one at a time.
+func (d *Departure) askMembers(
+	ctx context.Context, path string, request any, maxBytes int64, chosen func(id string) bool, add func(id string, answer []byte),
+) {
 	ctx, cancel := context.WithTimeout(ctx, censusTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	calls := make(chan struct{}, censusCalls)
 	for _, m := range d.membership.Members() {
-		if m.ID == d.self {
+		if m.ID == d.self || !chosen(m.ID) {
 			continue
 		}
 		calls <- struct{}{}
 		wg.Go(func() {
-			b, err := peer.Call[[]byte](ctx, d.network.Client(), m.ID, pathCensus, struct{}{}, maxCensusBody)
+			b, err := peer.Call[[]byte](ctx, d.network.Client(), m.ID, path, request, maxBytes)
 			mu.Lock()
 			defer mu.Unlock()
 			if <-calls; err == nil {
@@ -88,6 +127,19 @@ func (d *Departure) registerCensus(s *peer.Server) {
 	peer.Handle(s, pathCensus, peer.Members, peer.MaxSmallBody, func(context.Context, string, struct{}) ([]byte, error) {
 		if lim := d.limiter(); lim != nil {
 			return lim.Census(), nil
+		}
+		return nil, state.ErrUnavailable
+	})
+	peer.Handle(s, pathSwitched, peer.Members, peer.MaxSmallBody, func(ctx context.Context, _ string, index uint64) ([]byte, error) {
+		ctx, cancel := context.WithTimeout(ctx, switchTimeout)
+		defer cancel()
+		for lim := d.limiter(); lim != nil; {
+			if summary := lim.Switched(index); summary != nil {
+				return summary, nil
+			}
+			if !wait.Pause(ctx, time.Millisecond) {
+				break
+			}
 		}
 		return nil, state.ErrUnavailable
 	})

@@ -23,7 +23,7 @@
 // If another voter dies meanwhile, the leader may refuse step 5. The node then stays as a voter without a share, and retries.
 //
 // A normal stop names no heir: a restarted node knows what it has spent, and would otherwise have to join again. It only lends
-// its shares of short windows to a stand-in (see standin.go). With leave_on_stop, a stop takes the steps above, and the next
+// its shares to a stand-in (see standin.go). With leave_on_stop, a stop takes the steps above, and the next
 // start joins as a new node (see stop.go).
 package departure
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"sluice/limiter"
+	"sluice/node/peer"
 	"sluice/node/wait"
 	"sluice/raftfsm/shares"
 	"sluice/raftfsm/state"
@@ -21,7 +22,15 @@ const (
 	lossRecheck = 5 * time.Second
 	// longestRate is how long a roster can matter to a rate: a sliding window of 31 days, and the token bucket that fills as slowly.
 	longestRate = 2 * 31 * 24 * time.Hour
+
+	pathHeard = "/v1/losses/heard"
 )
+
+// heardRequest asks what a member has heard of a node's spending. See limiter.Limiter.HeardOf.
+type heardRequest struct {
+	Node        string `cbor:"1,keyasint"`
+	Incarnation uint64 `cbor:"2,keyasint"`
+}
 
 // KeepLosses keeps the log's account of lost shares complete, until ctx ends. It reports the counters that this node's limiter
 // lacks. It also gives an heir to each node that was removed without a handoff, so that its share can be restored.
@@ -36,10 +45,19 @@ func (d *Departure) KeepLosses(ctx context.Context, lim *limiter.Limiter, tellLi
 	}
 	changed, cancel := d.changes()
 	defer cancel()
+	learned := map[string]int64{} // the time of each node's loss for which the members were asked
+	var askedStandIn time.Time
 	for failing := false; wait.Pause(ctx, lossPause); {
+		if s := lim.StandIns(); !s.Away() && time.Since(askedStandIn) > time.Second {
+			d.recoverLent(ctx, s)
+			askedStandIn = time.Now()
+		}
 		if d.fsm.Level() >= state.LevelOf(state.TypeReportLosses) && !lim.Leaving() {
 			tellLimiter()
-			err := errors.Join(d.adoptRemoved(ctx), d.reportLosses(ctx, lim.Losses()))
+			err := d.adoptRemoved(ctx)
+			losses := lim.Losses()
+			d.learnSpending(ctx, lim, losses, learned)
+			err = errors.Join(err, d.reportLosses(ctx, losses))
 			if err != nil && !failing && ctx.Err() == nil {
 				d.log.Info("lost shares are not reported yet", "error", err)
 			}
@@ -51,6 +69,29 @@ func (d *Departure) KeepLosses(ctx context.Context, lim *limiter.Limiter, tellLi
 		case <-ctx.Done():
 		}
 	}
+}
+
+// learnSpending asks the members what they have heard of the spending behind new losses. Only a reported loss can be restored, so
+// the restored share is reduced by that.
+func (d *Departure) learnSpending(ctx context.Context, lim *limiter.Limiter, losses []limiter.Loss, learned map[string]int64) {
+	for _, loss := range losses {
+		at := max(loss.RecordedMillis, loss.MinuteMillis, loss.EmptyMillis)
+		if at <= learned[loss.Node] {
+			continue
+		}
+		learned[loss.Node] = at
+		ask := heardRequest{Node: loss.Node, Incarnation: lim.Incarnation()}
+		d.askMembers(ctx, pathHeard, ask, maxShares, d.gossip.IsAlive, func(_ string, heard []byte) { lim.Learn(loss.Node, heard) })
+	}
+}
+
+func (d *Departure) registerLosses(s *peer.Server) {
+	peer.Handle(s, pathHeard, peer.Members, peer.MaxSmallBody, func(_ context.Context, _ string, ask heardRequest) ([]byte, error) {
+		if lim := d.limiter(); lim != nil {
+			return lim.HeardOf(ask.Node, ask.Incarnation, maxShares/2), nil
+		}
+		return nil, state.ErrUnavailable
+	})
 }
 
 // changes returns a channel that signals changes of the cluster's state.

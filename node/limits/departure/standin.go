@@ -14,18 +14,20 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// A node that stops gracefully gives its shares of short windows to a stand-in (see limiter.StandIns):
+// A node that stops gracefully gives its shares to a stand-in (see limiter.StandIns):
 //
 //  1. It finds a member that is not stopping itself.
 //  2. One log entry names that member. The peers then send their requests for loans to both, and the node stays in the roster.
 //  3. It sends the shares. The call is never retried, because the shares must not be in two places.
 //
-// After its restart, the node takes the shares back before it becomes ready. Another entry then ends the stand-in.
+// After its restart, the node takes the shares back before it becomes ready. Another entry then ends the stand-in. If the
+// stand-in has stopped lending by then, the node gets the counters of long windows from its records, as soon as it answers.
 
 const (
 	pathStandInAsk     = "/v1/standin/ask"
 	pathStandInHold    = "/v1/standin/hold"
 	pathStandInRelease = "/v1/standin/release"
+	pathStandInLent    = "/v1/standin/lent"
 
 	// maxShares bounds the bytes of a node's shares. That is enough for about two million buckets.
 	maxShares = 128 << 20
@@ -43,7 +45,7 @@ const (
 // errStopping is the answer of a node that cannot be a stand-in.
 var errStopping = &peer.RefusedError{Reason: "this node is stopping too"}
 
-// FindStandIn gives this node's shares of short windows to another member, together with those that it holds as a stand-in. Call it
+// FindStandIn gives this node's shares to another member, together with those that it holds as a stand-in. Call it
 // when the node has stopped serving. If it fails, the node's shares stay unused while it is down.
 func (d *Departure) FindStandIn(ctx context.Context) {
 	lim := d.limiter()
@@ -57,10 +59,11 @@ func (d *Departure) FindStandIn(ctx context.Context) {
 		return
 	}
 	s := lim.StandIns()
-	err := s.Check()
+	long, err := s.Check()
 	if err == nil {
-		in := state.StandIn{Node: d.self, Incarnation: s.Incarnation(), Holder: holder, UntilMillis: d.clock().UnixMilli() + shares.StandInMillis}
-		err = d.move(ctx, s, state.SetStandIn{StandIn: in}, func() ([]byte, error) { return s.Give(in.UntilMillis) })
+		until := d.clock().UnixMilli() + shares.StandInMillis
+		in := state.StandIn{Node: d.self, Incarnation: lim.Incarnation(), Holder: holder, UntilMillis: until, Long: long}
+		err = d.move(ctx, s, state.SetStandIn{StandIn: in}, func() ([]byte, error) { return s.Give(limiter.StandIn(in)) })
 	}
 	if err != nil && !lim.Leaving() {
 		d.log.Info("no stand-in: this node's shares stay unused while it is down", "error", err)
@@ -70,7 +73,7 @@ func (d *Departure) FindStandIn(ctx context.Context) {
 			continue
 		}
 		in.Holder = holder
-		err := d.move(ctx, s, state.SetStandIn{StandIn: in, Previous: d.self}, func() ([]byte, error) { return s.Release(in.Node), nil })
+		err := d.move(ctx, s, state.SetStandIn{StandIn: in, Previous: d.self}, func() ([]byte, error) { return s.PassOn(in.Node), nil })
 		if err != nil {
 			d.log.Info("a stopped node's shares are not passed on", "node", in.Node, "error", err)
 		}
@@ -156,7 +159,7 @@ func (d *Departure) KeepStandIns(ctx context.Context, lim *limiter.Limiter) {
 		for _, in := range d.fsm.Limiter().StandIns {
 			end := state.SetStandIn{StandIn: state.StandIn{Node: in.Node, Incarnation: in.Incarnation}}
 			switch {
-			case in.Holder != "" && in.Node == d.self && in.Incarnation < s.Incarnation():
+			case in.Holder != "" && in.Node == d.self && in.Incarnation < lim.Incarnation():
 			case in.Holder == d.self && !s.Holds(in.Node):
 				if empty[in] = emptySince[in]; empty[in].IsZero() {
 					empty[in] = time.Now()
@@ -190,8 +193,22 @@ func (d *Departure) takeBack(ctx context.Context, s *limiter.StandIns) {
 	if data == nil && ctx.Err() != nil {
 		return // the next process may still get them
 	}
+	if data == nil && !kept && d.replica.LeaderID() != "" {
+		d.recoverLent(ctx, s)
+	}
 	if err = errors.Join(err, s.TakeBack(data)); err != nil || data == nil && !kept {
-		d.log.Info("this node's shares of windows of up to a minute did not come back from a stand-in", "error", err)
+		d.log.Info("this node's shares did not come back from a stand-in", "long_windows_lost", s.Awaited() != 0, "error", err)
+	}
+}
+
+// recoverLent asks the members for the records of a stand-in that has not returned this node's shares of long windows.
+func (d *Departure) recoverLent(ctx context.Context, s *limiter.StandIns) {
+	if incarnation := s.Awaited(); incarnation != 0 {
+		d.askMembers(ctx, pathStandInLent, incarnation, maxShares, d.gossip.IsAlive, func(holder string, lent []byte) {
+			if s.Recover(lent) {
+				d.log.Info("shares of long windows recovered from a stand-in's records", "stand_in", holder)
+			}
+		})
 	}
 }
 
@@ -246,6 +263,12 @@ func (d *Departure) registerStandIn(s *peer.Server) {
 	peer.Handle(s, pathStandInRelease, peer.Members, peer.MaxSmallBody, func(_ context.Context, caller string, _ struct{}) ([]byte, error) {
 		if lim := d.limiter(); lim != nil {
 			return lim.StandIns().Release(caller), nil
+		}
+		return nil, state.ErrUnavailable
+	})
+	peer.Handle(s, pathStandInLent, peer.Members, peer.MaxSmallBody, func(_ context.Context, caller string, incarnation uint64) ([]byte, error) {
+		if lim := d.limiter(); lim != nil {
+			return lim.StandIns().Lent(caller, incarnation), nil
 		}
 		return nil, state.ErrUnavailable
 	})
