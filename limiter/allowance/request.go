@@ -492,6 +492,10 @@ func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome,
 	if more != 0 {
 		n.settleDifference(t, e, c, more)
 	}
+	if ticket.Held && cost == c.Cost { // no units become free, so this is like any other spending
+		n.afterSpending(t, sh, e)
+		return rule.Admitted, 0
+	}
 	n.serve(t, e, false)
 	n.review(t, sh, e)
 	return rule.Admitted, 0

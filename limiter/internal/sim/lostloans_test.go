@@ -51,6 +51,7 @@ func TestLedger_LostLoansSpareALightClient(t *testing.T) {
 func grantSchedule(seed uint64, off rule.Safeguards) string {
 	rng := rand.New(rand.NewPCG(seed, 22))
 	s := ClockSim(3, rule.Rule{Limit: 60, Window: 60, Algorithm: rule.SlidingWindow})
+	s.opt.unheard = seed%2 == 0 // otherwise the spending that the node learns of would hide an excess
 	s.opt.Unsafely = SwitchOff(off)
 	spend := func(node, units int) {
 		for range units {

@@ -82,7 +82,9 @@ func (d *Departure) KeepSwitching(ctx context.Context, lim *limiter.Limiter) {
 
 func (d *Departure) switchRoster(ctx context.Context, lim *limiter.Limiter, index uint64) {
 	if d.fsm.Level() >= state.Level16 {
-		lim.Switch(index, func(add func(string, []byte)) { d.askMembers(ctx, pathSwitched, index, maxCensusBody, d.gossip.IsAlive, add) })
+		lim.Switch(index, func(add func(string, []byte)) {
+			d.askMembers(ctx, pathSwitched, index, maxCensusBody, d.gossip.IsAlive, add)
+		})
 	}
 }
 
