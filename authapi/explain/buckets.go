@@ -30,7 +30,9 @@ func (s *Service) addCounters(ctx context.Context, by asker, t *target, out *Ans
 	for _, r := range t.refusals {
 		t.Buckets = append(t.Buckets, s.keysBuckets(t, r.KeyID, policy.SubjectBucket{Bucket: r.Bucket})...)
 	}
-	t.Buckets = append(t.Buckets, s.bucketsOfRefusals(by, t, open)...)
+	// A request that has passed since may have had another value, so it does not end a refusal that names one.
+	byValue := slices.DeleteFunc(slices.Clone(refusals), func(r refusal.Refusal) bool { return len(r.Values) == 0 })
+	t.Buckets = append(t.Buckets, s.bucketsOfRefusals(by, t, slices.Concat(open, byValue))...)
 	visible := t.buckets(by, refusals)
 	shown := visible[:min(len(visible), maxShown)]
 	var spent []policy.SubjectBucket
