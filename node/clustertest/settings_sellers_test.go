@@ -63,3 +63,32 @@ func TestSettings_OwnersWithWorkingKeysAreNotRefused(t *testing.T) {
 	s.call("big", "/chat", 200)
 	s.call("small", "/data", 200)
 }
+
+func TestSettings_AnIssuerTakesNoScopeFromKeysUnasked(t *testing.T) {
+	t.Parallel()
+	s := newSeller(t)
+	needs := func(scope string) []string { return []string{"cost = 7", `cost = 7, scopes = ["` + scope + `"]`} }
+	apply := func(status int, replace ...string) (problem struct{ Detail string }) {
+		text := strings.NewReplacer(replace...).Replace(s.text)
+		body := map[string]any{"text": text, "expected_version": s.version}
+		nodetest.Exchange(t, "PUT", s.url("/settings"), "", body, &problem, status)
+		return problem
+	}
+	s.apply(needs("orders:read")...)
+	var key struct{ Key string }
+	nodetest.Exchange(t, "POST", s.url("/keys"), "", map[string]any{
+		"name": "k", "organization_id": s.org, "scopes": []string{"orders:read"}, "owner": "small",
+	}, &key, 200)
+	s.keys["small"] = key.Key
+	s.call("small", "/data", 200)
+
+	withOrders := slices.Concat(needs("orders:read"), withIssuer(`, routes = ["chat"]`))
+	wantNotes(t, containing(s.preview(withOrders...), "refused at the route data"), "and 1 owner are") // big has never had the scope
+	if detail := apply(422, withOrders...).Detail; !strings.Contains(detail, `scopes.resources = [`) || !strings.Contains(detail, `"orders"]`) {
+		t.Errorf("the refusal lacks the line for scopes.resources: %s", detail)
+	}
+	s.call("small", "/data", 200)
+
+	s.apply(needs("invoices:read")...)
+	apply(200, slices.Concat(needs("invoices:read"), withIssuer(`, routes = ["chat"]`))...) // no key has this scope
+}

@@ -56,6 +56,14 @@ type Removal struct {
 	Text string
 }
 
+// Add adds a part that does not follow from the settings alone.
+func (r *Removal) Add(key, text string) {
+	if r.Text != "" {
+		r.Text += "; "
+	}
+	r.Keys, r.Text = append(r.Keys, key), r.Text+text
+}
+
 // Removed returns the live sections that after lacks, and the routes, policies, plans and issuers that it lacks, wherever those were written.
 // A quota or a balance that stays, but no longer finds what it has counted, is removed too.
 func Removed(before, after *LiveSettings) (r Removal) {

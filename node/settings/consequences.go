@@ -59,6 +59,22 @@ func (lv *Live) consequences(before, after *config.Config, timeout time.Duration
 	return change.Notes()
 }
 
+// addTakenScopes adds to a removal the scopes that working keys lose at routes, because another issuer takes their resources over.
+func (lv *Live) addTakenScopes(removal *config.Removal, before, after *config.Config) error {
+	if len(after.Auth.Issuers) == 0 {
+		return nil
+	}
+	change, err := lv.change(before, after, changeTimeout)
+	if err != nil {
+		return err
+	}
+	if scopes := change.TakenScopes(); len(scopes) > 0 {
+		removal.Add("scopes.resources", "from existing keys the scopes "+strings.Join(scopes, ", ")+
+			", unless you write "+impact.ResourcesLine(after.Scopes.Resources, scopes))
+	}
+	return nil
+}
+
 // change returns the change from one configuration to another. before may be nil.
 func (lv *Live) change(before, after *config.Config, timeout time.Duration) (change *impact.Change, err error) {
 	change = &impact.Change{State: lv.fsm.View(), Limits: lv.limits, Now: lv.limits.Now(), Timeout: timeout}

@@ -68,6 +68,9 @@ func (lv *Live) plan(c Change) (plan planned, err error) {
 	}
 
 	removal := config.Removed(before, &next)
+	if err := lv.addTakenScopes(&removal, &before.Config, &next.Config); err != nil {
+		return plan, err
+	}
 	plan = planned{removal: removal, before: &before.Config, after: &next.Config}
 	plan.SettingsPlan = adminapi.SettingsPlan{
 		Version: newest.Version, Same: newest.Version > 0 && newest.Text == c.Text && newest.Templates == next.Templates(),

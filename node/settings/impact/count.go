@@ -2,6 +2,7 @@ package impact
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"sluice/authapi/policy"
@@ -22,6 +23,9 @@ type customer struct {
 	kind            string
 	plan, inherited string // inherited is the plan of an owner's organization
 	seller          bool   // of an organization
+	// scopes are those of an owner's keys, with spaces between them. They are read only if a change can depend on them.
+	scopes      string
+	scopesKnown bool
 }
 
 // planIn returns the stored name of the plan that applies, or policy.PlanNone.
@@ -44,9 +48,10 @@ func (who customer) callerIn(set *policy.Set) string {
 
 // counts is what the records say about a change.
 type counts struct {
-	customers         map[customer]int // all, also those that lose nothing
-	byPolicy, byRoute tallies          // only losses
-	keptLowAt         tallies          // by policy, the balances that its new low_at does not reach
+	customers         map[customer]int     // all, also those that lose nothing
+	byPolicy, byRoute tallies              // only losses
+	keptLowAt         tallies              // by policy, the balances that its new low_at does not reach
+	scopes            map[ownerID][]string // nil if they were not read
 	deadline          time.Time
 	partial           bool // some records were not read
 }
@@ -58,8 +63,9 @@ func (n *counts) late() bool {
 	return late
 }
 
-func (c *Change) count() (*counts, error) {
+func (c *Change) count(routes []routeChange) (*counts, error) {
 	n := &counts{customers: map[customer]int{}, byPolicy: tallies{}, byRoute: tallies{}, keptLowAt: tallies{}}
+	n.scopes = c.ownersScopes(routes, time.Now().Add(c.Timeout/2))
 	n.deadline = time.Now().Add(c.Timeout / 2)
 	if err := c.countCustomers(n); err != nil {
 		return nil, fmt.Errorf("count customers: %w", err)
@@ -94,7 +100,8 @@ func (c *Change) countCustomers(n *counts) error {
 // countOwners counts the owners of a seller. Those of other organizations have no plans or overrides.
 func (c *Change) countOwners(n *counts, org *state.Organization) (err error) {
 	count := func(o *state.Owner) (listed bool) {
-		c.countCustomer(n, customer{kind: kindOwner, plan: o.Plan, inherited: org.Plan}, o.Overrides)
+		scopes := strings.Join(n.scopes[ownerID{org.ID, o.ID}], " ")
+		c.countCustomer(n, customer{kind: kindOwner, plan: o.Plan, inherited: org.Plan, scopes: scopes, scopesKnown: n.scopes != nil}, o.Overrides)
 		return false
 	}
 	for last, more := "", org.Seller; more && err == nil && !n.late(); more = last != "" {

@@ -42,7 +42,8 @@ type Change struct {
 
 // Notes returns a sentence for each consequence, without a full stop.
 func (c *Change) Notes() ([]string, error) {
-	n, err := c.count()
+	routes := c.routes()
+	n, err := c.count(routes)
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +55,7 @@ func (c *Change) Notes() ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	notes := slices.Concat(sellers, c.planNotes(n), c.policyNotes(n), c.accessNotes(n, c.routes()), c.riskNotes(), selfService)
+	notes := slices.Concat(sellers, c.planNotes(n), c.policyNotes(n), c.accessNotes(n, routes), c.riskNotes(), selfService)
 	if n.partial && c.Before != nil {
 		notes = append(notes, fmt.Sprintf("Not all customers could be read within %s, so the change may affect more of them", c.Timeout))
 	}

@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
+	"sluice/raftfsm/state"
 )
 
 // coverage is the result of [policy.Set.Coverage].
@@ -19,13 +20,29 @@ type routeChange struct {
 	before, after coverage
 	// served is the coverage of the route that had the requests for this route's path, or nil.
 	served coverage
+	old    *route.CompiledRoute // nil if before is
+}
+
+// scopesBefore returns the scopes that a request has needed. r.old must not be nil.
+func (r routeChange) scopesBefore(method string) []string {
+	return r.old.Requirement([]byte(method)).Rule.Scopes
+}
+
+// losesScopedKeys reports whether the route ceases to admit some keys of owners that have needed a scope.
+func (r routeChange) losesScopedKeys() bool {
+	for caller := range r.before {
+		if _, stays := r.after[caller]; !stays && caller.Kind == policy.OwnersKeys && len(r.scopesBefore(caller.Method)) > 0 {
+			return true
+		}
+	}
+	return false
 }
 
 func (c *Change) routes() (all []routeChange) {
 	for _, r := range c.After.Routes() {
 		change := routeChange{name: r.Name, after: c.After.Coverage(r)}
 		if old := c.previous(r); old != nil {
-			change.before = c.Before.Coverage(old)
+			change.old, change.before = old, c.Before.Coverage(old)
 			change.served = change.before
 		} else if broader := c.servedBefore(r); broader != nil {
 			change.served = c.Before.Coverage(broader)
@@ -130,6 +147,12 @@ func (c *Change) begunToAdmit(who customer, r routeChange) bool {
 	return r.served != nil && !admits(r.served, c.Before) && admits(r.after, c.After)
 }
 
+// lacksScopes reports whether the customer's keys are known to have lacked a scope for a request to the route.
+func (who customer) lacksScopes(r routeChange, method string) bool {
+	has := strings.Fields(who.scopes)
+	return who.scopesKnown && slices.ContainsFunc(r.scopesBefore(method), func(scope string) bool { return !state.ScopeAllows(has, scope) })
+}
+
 // losses says what a customer's live requests lose at one route.
 type losses struct {
 	admission bool
@@ -149,6 +172,9 @@ func (c *Change) access(who customer, r routeChange) (lost losses) {
 	}
 	for caller, was := range before {
 		if !slices.Contains(kinds, caller.Kind) || oldPlan != "" && caller.Plan != oldPlan {
+			continue
+		}
+		if caller.Kind == policy.OwnersKeys && who.lacksScopes(r, caller.Method) {
 			continue
 		}
 		caller.Plan = plan
