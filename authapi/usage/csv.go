@@ -3,6 +3,7 @@ package usage
 import (
 	"fmt"
 	"regexp"
+	"strconv"
 	"strings"
 )
 
@@ -13,12 +14,15 @@ var (
 	formula = regexp.MustCompile(`(^|[;\t\r\n])([\pZ"]*[=+\-@'＝＋－＠])|^([\t\r\n])`)
 	// numeric matches texts that a spreadsheet may read as a number, a date or a time.
 	numeric = regexp.MustCompile(`^[ .,($€£]*\d[\d .,:/%)$€£-]*([eE][+-]?\d+)? *$`)
+	// reordering matches the characters that end a line or turn the following cells around, although they are invisible.
+	reordering = regexp.MustCompile(`[\x{061c}\x{200e}\x{200f}\x{2028}-\x{202e}\x{2066}-\x{2069}]`)
 	// shortInteger matches the numbers that a spreadsheet shows as they are.
 	shortInteger = regexp.MustCompile(`^(0|[1-9]\d{0,10})$`)
 )
 
 // CSVField returns a user's text as a field that spreadsheets keep as text. Package csv would not quote a semicolon.
 func CSVField(text string) string {
+	text = reordering.ReplaceAllStringFunc(text, func(r string) string { return strings.Trim(strconv.QuoteToASCII(r), `"`) })
 	if numeric.MatchString(text) && !shortInteger.MatchString(text) {
 		text = "'" + text
 	} else if strings.ContainsAny(text, "=+-@'＝＋－＠\t\r\n") {
