@@ -320,7 +320,7 @@ func (r *Raft) enqueue(envelope []byte) (raft.ApplyFuture, error) {
 	r.proposing.RLock()
 	defer r.proposing.RUnlock()
 	if r.restoring {
-		return nil, fmt.Errorf("%w: a backup is being restored", state.ErrUnavailable)
+		return nil, &peer.NotYetError{Reason: "a backup is being restored"} // this reason reaches the other nodes
 	}
 	return r.raft.Apply(r.stamped(envelope), enqueueTimeout), nil
 }
