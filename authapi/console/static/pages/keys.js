@@ -52,6 +52,7 @@ export const keys = component((/** @type {Place} */ { query: { search, enabled }
       stateField(enabled),
     ]),
     keyList({ org, search, enabled }),
+    mayManage() && small(['Revoked keys are not listed. ', link('Find them in the audit log.', to('audit', { org, event: 'api_key.revoked' }))]),
   ];
 });
 

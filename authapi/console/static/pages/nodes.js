@@ -77,7 +77,7 @@ export function troubles(c, figures = []) {
 /** @type {Column<ClusterNode>[]} */
 export const nodeColumns = [
   ['Node', 4, (n) => [html`<strong title=${n.id}>${n.name}</strong>`, small(n.peer_address)]],
-  ['State', 3, (n) => (!n.alive ? tag('down', 'bad') : n.problems.length ? tag('degraded', 'warn') : tag('up', 'good'))],
+  ['State', 3, (n) => (!n.alive ? tag('down', 'bad') : n.problems.length ? [tag('degraded', 'warn'), small(n.problems[0])] : tag('up', 'good'))],
   ['Role', 3, (n) => (n.role === 'nonvoter' ? 'non-voter' : n.role)],
   ['Lag', 3, (n) => (n.lag === null ? '–' : count(n.lag, 'entry', 'entries'))],
 ];

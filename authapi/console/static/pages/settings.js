@@ -106,6 +106,7 @@ export const settings = component(() => {
     }
     const plan = checked?.text === text && checked.plan.version === now.version && checked.plan;
     const whole = plan && checked.all;
+    const faultyLine = error?.fields?.[0]?.line ?? 0;
     return html`<div class="columns">
       <div class="stack">${card(`Version ${from}${edited ? ', edited' : ''}`, [
         field({
@@ -118,6 +119,7 @@ export const settings = component(() => {
           button('Show all effects', () => run(async () => setChecked({ text, plan: await check({ text, all: true }), all: true }))),
           mayOperate() && button('Apply', () => run(apply), { look: 'primary' }),
           button('Save as settings.toml', () => download('settings.toml', [text])),
+          faultyLine > 0 && button(`Go to line ${faultyLine}`, () => selectLine(faultyLine)),
           edited && button('Discard', () => run(async () => draft.set(null))),
         ),
         overtaken(now.version),
@@ -136,3 +138,13 @@ export const settings = component(() => {
     </div>`;
   })];
 });
+
+/** Selects a line of the editor, and scrolls to it. @param {number} number counts from 1 */
+function selectLine(number) {
+  const editor = /** @type {HTMLTextAreaElement} */ (document.querySelector('textarea[name=text]'));
+  const lines = editor.value.split('\n');
+  const start = lines.slice(0, number - 1).reduce((sum, line) => sum + line.length + 1, 0);
+  editor.setSelectionRange(start, start); // the browser scrolls to the caret when the editor gets the focus
+  editor.focus();
+  editor.setSelectionRange(start, start + (lines[number - 1] ?? '').length);
+}
