@@ -132,7 +132,7 @@ func (s *Server) buildHandlers() {
 	s.idempotency = idempotency.New(cfg.State, cfg.Sealer, s.credentials)
 	s.limits = ratelimit.New(ratelimit.Config{
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Shadows: s.shadows, Edge: s.edge, Clock: cfg.Clock,
-		NodeID: cfg.NodeID, Health: s.servingChecks, Members: cfg.Members, MayReset: cfg.MayReset, Idempotency: s.idempotency,
+		NodeID: cfg.NodeID, Health: s.servingChecks, Members: cfg.Members, Idempotency: s.idempotency,
 	})
 	s.exports = organization.NewExports()
 	keyUsage := func(ids ...string) ([]state.KeyUsage, error) { return s.usage.OfKeys(ids) } // s.usage needs s.organizations

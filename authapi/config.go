@@ -22,7 +22,6 @@ import (
 	"sluice/authapi/policy/route"
 	"sluice/authapi/usage"
 	"sluice/authapi/web"
-	"sluice/limiter"
 )
 
 // Config is everything a Server needs. It is taken by value and frozen.
@@ -41,9 +40,6 @@ type Config struct {
 	Members    func() int // the cluster's size, for Gubernator's clients; nil: 1
 	// Nodes asks the cluster's members why requests were refused. nil: answers have only this server's refusals, and no counters.
 	Nodes explain.Nodes
-	// MayReset reports whether a client may reset a bucket. The cluster can remember only a limited number of resets. nil:
-	// always.
-	MayReset func(limiter.BucketID) bool
 	// Started is closed when the node begins to serve. Until then a request waits, as it does for an election. nil: no waiting.
 	Started <-chan struct{}
 	// Unavailable reports whether the node refuses all requests except health probes. It must be wait-free. nil: never.

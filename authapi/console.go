@@ -44,7 +44,7 @@ func (s *Server) handleConsole(c *edge.Call) error {
 			ScopeResources: c.Settings.ScopeResources(), PublicURL: s.cfg.PublicURL,
 			SelfService: c.Settings.SelfServiceScopes(),
 			Providers:   s.providers.ProvidersFor("https://"+page, "http://"+page),
-			Mail:        s.mail.InForce(),
+			Mail:        s.mail.Configured(),
 			NoPasswords: s.cfg.Auth.NoPasswords, RequireSecondFactor: s.cfg.Auth.RequireSecondFactor,
 		})
 	}

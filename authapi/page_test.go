@@ -66,10 +66,4 @@ func TestCursor_OnlyFromItsList(t *testing.T) {
 	for _, made := range []string{"YQ", "a2V5XzE", strings.Repeat("QUFB", 200)} {
 		e.Fields(get(p.Token, keys, "&cursor="+made))
 	}
-	// Nodes of an older version read each other's cursors only.
-	e.Cluster.SetLevel(2)
-	old := get(p.Token, keys, "&limit=1").Object(t)["next_cursor"].(string)
-	e.Want(get(p.Token, keys, "&cursor="+old), 200, "")
-	e.Cluster.SetLevel(3)
-	e.Fields(get(p.Token, keys, "&cursor="+old))
 }

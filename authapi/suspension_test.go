@@ -49,18 +49,6 @@ func (s *shop) signIn(p apitest.Person, org string) (token, refresh string) {
 	return pair["token"].(string), pair["refresh_token"].(string)
 }
 
-// A node of 0.12.0 would ignore the suspension.
-func TestSuspension_RaisesTheLevel(t *testing.T) {
-	t.Parallel()
-	s := openShop(t, nil, nil)
-	p := s.Register()
-	s.Cluster.SetLevel(state.Level12)
-	s.disable(p.Org, false)
-	if got := s.Cluster.Level(); got != state.Level13 {
-		t.Errorf("got level %d, want 13", got)
-	}
-}
-
 func TestSuspension_HoldsOnEveryWayIn(t *testing.T) {
 	t.Parallel()
 	for name, list := range map[string]*[]string{"without a list": nil, "with a list": {"notes:*"}} {

@@ -70,10 +70,9 @@ type Config struct {
 	ReadQuotas func(key []byte) ([]byte, error)
 	// OtherQuotas is as in allowance.Config.
 	OtherQuotas func(QuotaID) (int64, error)
-	// Leaderless reports whether the node knows that the cluster has no leader. Requests then do not wait for the log. Level returns
-	// the cluster's level. Both must not block, and may be nil.
+	// Leaderless reports whether the node knows that the cluster has no leader. Requests then do not wait for the log.
+	// It must not block, and may be nil.
 	Leaderless func() bool
-	Level      func() uint64
 	// DrawWait, Allowance, MaxAllowances and MaxQuotas are as in allowance.Config. 0 means the default of package allowance.
 	DrawWait                 time.Duration
 	Allowance                float64

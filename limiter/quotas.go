@@ -69,7 +69,7 @@ func (q *QuotaLog) open(l *Limiter) (err error) {
 	q.node = allowance.NewNode(q.limiter.instant(), allowance.Config{
 		Node: c.NodeID, Incarnation: q.limiter.ledger.Inc, File: q.file.counts(), Read: c.ReadQuotas, Wake: q.wakeSync,
 		DrawWait: c.DrawWait, Allowance: c.Allowance, MaxAllowances: c.MaxAllowances, MaxQuotas: c.MaxQuotas, Available: c.Isolation == Available,
-		Lease: c.SlotLease, Journal: journal, Leaderless: c.Leaderless, Level: c.Level, OtherQuotas: c.OtherQuotas,
+		Lease: c.SlotLease, Journal: journal, Leaderless: c.Leaderless, OtherQuotas: c.OtherQuotas,
 	})
 	return nil
 }

@@ -38,7 +38,6 @@ func threeHolders(t *testing.T, isolation Isolation) (q *quotaLog, restart func(
 		q.stop(0, sealed)
 		return q.start(0, func(c *Config) {
 			c.Isolation, c.BootID, c.Leaderless = isolation, boot, q.down.Load
-			c.Level = func() uint64 { return quota.BookingsLevel }
 		})
 	}
 	restart(true, "boot")

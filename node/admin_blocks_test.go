@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"sluice/limiter/longtest"
-	"sluice/node"
 	"sluice/node/adminapi"
 	"sluice/node/nodetest"
 	"sluice/raftfsm/state"
@@ -191,20 +190,5 @@ func TestBlocks_LongestListAfterManyHaveExpired_Long(t *testing.T) {
 	nodetest.AdminCall(t, m, "/v1/blocks", nil, &list)
 	if len(list.Data) != 12_000 || list.Data[0].Note != in.Note {
 		t.Errorf("the list has %d blocks, want 12000 with their note", len(list.Data))
-	}
-}
-
-// A list that does not fit must not reach the log while a member may run a release that stops at it.
-func TestBlocks_LongestListNeedsLevel7(t *testing.T) {
-	t.Parallel()
-	level6 := nodetest.WithOptions(func(int) []node.Option { return []node.Option{node.WithLevel(6)} })
-	m := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Hourly), level6).Members[0]
-	in := longestList()
-	if err := nodetest.AdminPost(m, "/v1/blocks/add-many", in, new(adminapi.ChangedBlocks)); !nodetest.Refused(err, "conflict", "level 7") {
-		t.Errorf("got %v, want a conflict that names level 7", err)
-	}
-	in.Note = in.Note[:100]
-	if err := nodetest.AdminPost(m, "/v1/blocks/add-many", in, new(adminapi.ChangedBlocks)); err != nil {
-		t.Errorf("a list that fits: %v", err)
 	}
 }

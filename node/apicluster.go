@@ -25,7 +25,6 @@ type apiCluster struct {
 	settings   *settings.Live
 	clusterID  func() string
 	health     func() []cluster.HealthCheck
-	spawn      func(func())
 
 	servesWithoutLeader bool
 }
@@ -53,9 +52,6 @@ func (a *apiCluster) Propose(ctx context.Context, requestID [16]byte, cmd state.
 	result, err := a.replica.Propose(ctx, requestID, cmd)
 	if _, ok := cmd.(state.ResetBucket); ok && err == nil {
 		a.settings.TellLimiter() // so that the next request on this node sees the reset
-	}
-	if _, ok := cmd.(state.InitCluster); ok && err == nil {
-		a.spawn(a.membership.RaiseLevelAtFormation)
 	}
 	if err == nil && (state.Narrows(cmd, result) || importsKeys(cmd)) {
 		a.membership.Spread(ctx, result.Index)

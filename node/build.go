@@ -78,7 +78,7 @@ func (n *Node) build() {
 	})
 	n.inquiry = admin.NewInquiry(n.network, n.membership, n.settings, n.rates, n.domains, n.runningAPI, n.outages, n.callerStatus, n.refusesCredentials)
 	n.cluster = &apiCluster{
-		replica: n.replica, membership: n.membership, settings: n.settings, clusterID: n.clusterID, health: n.Health, spawn: n.wg.Go,
+		replica: n.replica, membership: n.membership, settings: n.settings, clusterID: n.clusterID, health: n.Health,
 		servesWithoutLeader: n.cfg.ServesWithoutLeader(),
 	}
 	n.webhooks = webhook.New(webhook.Config{
@@ -196,15 +196,6 @@ func (n *Node) startGossip(ctx context.Context, clusterID string, joining bool) 
 	return n.keyring.Start(clusterID, n.membership.GossipMembers, n.network.Book().IsServer)
 }
 
-// gossipedIndex returns the applied index that gossip tells the peers. Below level 7 it is 0, because a node of 0.6.0 would discard
-// the clock reading beside it.
-func (n *Node) gossipedIndex() uint64 {
-	if n.fsm.Level() < state.Level7 {
-		return 0
-	}
-	return n.fsm.AppliedIndex()
-}
-
 // hello returns what this node tells a peer about itself.
 func (n *Node) hello(caller string) peer.Hello {
 	known, _ := n.network.Book().Peer(caller) // "" if it is not known
@@ -213,7 +204,7 @@ func (n *Node) hello(caller string) peer.Hello {
 		Peer: n.network.Self().Peer, Gossip: n.gossip.Address(), Members: membership.MembersHash(n.cfg.InitialMembers, n.cfg.InitialCount),
 		Agreed: n.membership.AgreedID(), Formed: n.clusterID(), LeaderID: n.replica.LeaderID(), Applied: n.fsm.AppliedIndex(), Now: n.clocks.Own().UnixNano(),
 		Doubt:    checkDoubt(n.doubt()).Degraded,
-		Settings: n.settings.Version(), Level: n.opts.level, Sealing: n.rotation.Sealing(),
+		Settings: n.settings.Version(), Level: n.opts.level, ClusterLevel: n.fsm.Level(), Sealing: n.rotation.Sealing(),
 		Storage: n.disks.ReportedLevel(), Process: n.process, Caller: known, Room: n.disks.LargestSnapshot(), Diverged: n.replica.Diverged(),
 		ListsOnlyItself: n.membership.ListsOnlyItself(), AwaitsAnswers: n.awaitsAnswers(), Edition: peer.Edition,
 	}
@@ -270,7 +261,6 @@ func (n *Node) apiConfig() (authapi.Config, error) {
 	n.connectUsage(&c.Usage)
 
 	c.Members = func() int { return len(n.membership.Members()) }
-	c.MayReset = n.mayReset
 	c.Nodes, c.Console.Echo = n.inquiry, n.opts.echo
 
 	c.ClockConfirmed = n.time.Confirmed
@@ -295,7 +285,7 @@ func (n *Node) openLimiter(secrets *state.ClusterSecrets) (*limiter.Limiter, err
 	c.NodeID, c.Incarnation, c.BucketKey, c.Dir = n.data.NodeID, incarnation, [16]byte(secrets.BucketKey), dir
 	c.Clock, c.Transport, c.Pledges, c.Logger = n.opts.given, n.gossip, true, n.log.With("component", "limiter")
 	c.CallDebit, c.CallReturn = n.rates.CallDebit, n.rates.CallReturn
-	c.ReadQuotas, c.Leaderless, c.Level = n.fsm.View().Quota, n.replica.Leaderless, n.fsm.Level
+	c.ReadQuotas, c.Leaderless = n.fsm.View().Quota, n.replica.Leaderless
 	c.OtherQuotas = n.fsm.View().OtherQuotas
 	l, err := limiter.Open(c)
 	if errors.Is(err, limiter.ErrDamaged) {

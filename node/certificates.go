@@ -59,7 +59,7 @@ func (c certificateCluster) Confirmed() bool { return c.n.replica.Freshness().Co
 func (c certificateCluster) MayOrder() bool {
 	select {
 	case <-c.n.started:
-		return c.n.cluster.Leader() && c.Confirmed() && c.n.fsm.Level() >= state.Level10 && !c.n.draining.Load()
+		return c.n.cluster.Leader() && c.Confirmed() && c.n.fsm.Level() >= state.Floor && !c.n.draining.Load()
 	default:
 		return false
 	}

@@ -25,7 +25,7 @@ var (
 func NeedsOperator(err error) bool {
 	for _, final := range []error{
 		datadir.ErrNotDataDir, consensus.ErrLogLost, membership.ErrFormationChanged, ErrOtherKey, membership.ErrRemoved, datadir.ErrLeft, membership.ErrTwin, ErrSuperseded, datadir.ErrRecovering, secret.ErrWeakSecret,
-		raftfsm.ErrSchema, raftfsm.ErrDamaged, logstore.ErrCorrupt, datadir.ErrDamaged, limiter.ErrDamaged,
+		membership.ErrOldPeer, raftfsm.ErrSchema, raftfsm.ErrDamaged, logstore.ErrCorrupt, datadir.ErrDamaged, limiter.ErrDamaged,
 	} {
 		if errors.Is(err, final) {
 			return true

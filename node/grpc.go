@@ -5,16 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 
 	"sluice/authapi/grpcapi"
-	"sluice/limiter"
-	"sluice/raftfsm/state"
 )
-
-// maxClientResets bounds the remembered resets that clients may use below level 3. The rest is reserved for operators. From level
-// 3 on, the state machine reserves room for each customer.
-const maxClientResets = 1024
 
 // listenGRPC serves gRPC and Gubernator's clients, if configured. Both listeners are off by default, because they trust the
 // callers in internal networks.
@@ -81,10 +74,4 @@ func addrOf(ln net.Listener) net.Addr {
 		return nil
 	}
 	return ln.Addr()
-}
-
-// mayReset reports whether a client may reset a bucket. Repeating a remembered reset needs no more room.
-func (n *Node) mayReset(bucket limiter.BucketID) bool {
-	resets := n.fsm.Resets()
-	return n.fsm.Level() >= state.Level3 || len(resets) < maxClientResets || slices.ContainsFunc(resets, func(r state.Reset) bool { return string(r.Bucket) == string(bucket[:]) })
 }

@@ -120,6 +120,8 @@ func (n *Node) checkCluster() cluster.HealthCheck {
 		if w := n.membership.Waiting(); w != "" {
 			c.Err = fmt.Errorf("waiting for %s", w)
 		}
+	} else if err := n.membership.FloorError(); err != nil {
+		c.Err = err
 	} else if n.membership.AwaitsVote() {
 		c.Err = errors.New("catching up, and waiting for its vote if it is due one")
 		select {

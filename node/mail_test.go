@@ -10,11 +10,9 @@ import (
 	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/operator"
 	"sluice/limiter/longtest"
-	"sluice/node"
 	"sluice/node/adminapi"
 	"sluice/node/config"
 	"sluice/node/nodetest"
-	"sluice/raftfsm/state"
 )
 
 // withMail gives the first n nodes a mail server.
@@ -68,13 +66,6 @@ func TestMail_TestShowsTheReply(t *testing.T) {
 		t.Errorf("a node without [mail]: got %q", code)
 	}
 	waitForWarning(t, m, "[mail] is missing on ")
-}
-
-func TestMail_StatusBelowLevel10(t *testing.T) {
-	t.Parallel()
-	older := nodetest.WithOptions(func(int) []node.Option { return []node.Option{node.WithLevel(state.Level10 - 1)} })
-	m := nodetest.Start(t, 1, withMail(authtest.StartMailServer(t), 1), older).Members[0]
-	waitForWarning(t, m, "[mail] is not in force yet")
 }
 
 func forgot(t *testing.T, m *nodetest.Member, name string) {

@@ -44,6 +44,9 @@ func WithLogLevel(level *slog.LevelVar) Option { return func(o *options) { o.log
 // WithVersion sets the version that the node shows; without it "dev".
 func WithVersion(version string) Option { return func(o *options) { o.version = version } }
 
+// Floor is the lowest level of a cluster at which this version serves.
+const Floor = state.Floor
+
 // WithLevel makes the node tell its peers that it knows only a lower level than state.Level, as a previous version would. The
 // cluster's level then rises no further.
 func WithLevel(level uint64) Option { return func(o *options) { o.level = min(level, state.Level) } }

@@ -59,7 +59,7 @@ import (
 //  4. The cluster is formed, joined or found again, however long that takes.
 //  5. Raft and the freshness probes. The node asks whether it is still a member. Then gossip, which uses Raft's members, and the
 //     leader's work.
-//  6. The limiter, once the replicated state has the key of the bucket hash.
+//  6. The limiter, once the cluster has reached state.Floor, and the replicated state has the key of the bucket hash.
 //  7. Once it has the current settings, the node waits briefly for the keys of other issuers.
 //
 // Order of the stop (Drain, then Close):
@@ -203,7 +203,7 @@ func Open(ctx context.Context, cfg config.Config, opts ...Option) (_ *Node, err 
 		n.log.Info("bounds are lowered to fit the memory", "memory_bytes", memory, "max_allowances", n.cfg.Limits.MaxAllowances,
 			"max_buckets", n.cfg.Limits.MaxBuckets, "credential_cache_bytes", n.cfg.Auth.CredentialCacheBytes)
 	}
-	if err := n.openStores(); err != nil {
+	if err := n.openStores(ctx); err != nil {
 		return nil, err
 	}
 	n.wg.Go(func() { n.disks.WatchSpace(n.ctx) })
@@ -242,7 +242,7 @@ func Open(ctx context.Context, cfg config.Config, opts ...Option) (_ *Node, err 
 }
 
 // openStores reads the secrets, locks the data directory and opens the replicated state.
-func (n *Node) openStores() error {
+func (n *Node) openStores(ctx context.Context) error {
 	var err error
 	if n.keys, err = n.cfg.Secrets.ReadClusterKeys(); err != nil {
 		return err
@@ -257,23 +257,28 @@ func (n *Node) openStores() error {
 	if n.data, err = datadir.Open(n.cfg.DataDir, n.opts.clock()); err != nil {
 		return err
 	}
-	if err := n.data.RemoveLeftovers(); err != nil {
-		return err
-	}
-	if err := n.data.UnfinishedRecovery(); err != nil {
-		return n.data.ExplainDamage(err)
-	}
 	n.log = nodeLogger(n.log, n.data.NodeID, n.cfg.Name)
-	n.noteStart()
-	if err := n.data.ModeError(); err != nil {
-		n.log.Warn("the data directory keeps its mode", "component", "storage", "error", err)
-	}
 	n.network, err = peer.New(peer.Config{
 		Self: secret.PeerIdentity{NodeID: n.data.NodeID, Cluster: n.cfg.Cluster}, Keys: n.keys, Settings: n.cfg.Peer, Clocks: n.clocks,
 		Resolver: n.opts.resolver, ClusterID: n.clusterID, OtherCluster: n.otherCluster, Log: n.log.With("component", "peer"),
 	})
 	if err != nil {
 		return err
+	}
+	if n.data.Upgraded() {
+		if err := membership.RefuseOldPeers(ctx, n.network, n.data, &n.cfg); err != nil {
+			return err
+		}
+	}
+	if err := n.data.RemoveLeftovers(); err != nil {
+		return err
+	}
+	if err := n.data.UnfinishedRecovery(); err != nil {
+		return n.data.ExplainDamage(err)
+	}
+	n.noteStart()
+	if err := n.data.ModeError(); err != nil {
+		n.log.Warn("the data directory keeps its mode", "component", "storage", "error", err)
 	}
 	n.heir, err = departure.OpenHeir(n.data, func(leaver string, list [32]byte, r io.Reader) error {
 		return n.limits.Limiter().StoreBequest(leaver, list, r)
@@ -325,7 +330,7 @@ func (n *Node) listen() error {
 	var err error
 	n.gossip, err = gossip.Listen(gossip.Config{
 		Self: n.data.NodeID, Settings: n.cfg.Gossip, Discovery: n.network.Discovery(), Connected: n.network.Client().ConnectedTo,
-		Clocks: n.clocks, Log: n.log, Applied: n.gossipedIndex,
+		Clocks: n.clocks, Log: n.log, Applied: n.fsm.AppliedIndex,
 	})
 	if err != nil {
 		return err
@@ -447,6 +452,12 @@ func (n *Node) form(ctx context.Context) error {
 	}
 	n.membership.Start(ctx, k, n.departure.Begun)
 	n.wg.Go(func() { n.endAfterLeaving(ctx) })
+	if standing.Removed != nil && n.fsm.Level() < state.Floor { // the rise would never reach it
+		return standing.Removed
+	}
+	if err := n.membership.ReachFloor(ctx, k); err != nil {
+		return err
+	}
 	if n.cfg.Backup.Dir != "" {
 		n.wg.Go(func() { n.backups.Run(ctx) })
 	}
@@ -533,7 +544,6 @@ func (n *Node) startLimiter(ctx context.Context, removed error) error {
 			n.wg.Go(func() { n.departure.KeepSwitching(ctx, l) })
 			n.wg.Go(func() { n.departure.KeepLosses(ctx, l, n.settings.TellLimiter) })
 			n.wg.Go(func() { n.departure.KeepStandIns(ctx, l) })
-			n.wg.Go(func() { n.departure.KeepPledges(ctx, l) })
 			n.wg.Go(func() { quotas.Sync(ctx, n.data.NodeID, l, n.replica, n.log.With("component", "limiter")) })
 			n.wg.Go(func() { n.pruneQuotas(ctx) })
 			n.wg.Go(func() { n.crowding.Watch(ctx) })

@@ -121,8 +121,8 @@ func (o *overdueMembers) ask(wait, life context.Context, id string, call func(co
 // pruneQuotas deletes unused quotas and old periods whenever this node leads, until ctx ends.
 func (n *Node) pruneQuotas(ctx context.Context) {
 	p := quotas.Pruner{
-		Level: n.fsm.Level, Subject: n.api.Subject,
-		View: n.fsm.View(), Propose: n.replica.Propose, Clock: n.opts.clock, Log: n.log.With("component", "limiter"),
+		Subject: n.api.Subject,
+		View:    n.fsm.View(), Propose: n.replica.Propose, Clock: n.opts.clock, Log: n.log.With("component", "limiter"),
 		Leads: func() bool { return n.replica.LeaderID() == n.data.NodeID }, ClockConfirmed: n.time.Confirmed,
 		Retention: cmp.Or(n.cfg.Usage.Retention.D(), usage.DefaultRetention),
 		DeadAfter: n.cfg.Limits.DeadAfter.D(), MaxClockSkew: n.cfg.Limits.MaxClockSkew.D(),

@@ -64,7 +64,7 @@ func newFreeTier(f *fsmtest.Fixture, owners int) *freeTier {
 
 func (c *freeTier) newNode(number int, read func([]byte) ([]byte, error)) *allowance.Node {
 	return allowance.NewNode(c.now(), allowance.Config{
-		Node: fmt.Sprint("node_", number), Incarnation: 1, Read: read, Wake: func() {}, Level: func() uint64 { return state.Level },
+		Node: fmt.Sprint("node_", number), Incarnation: 1, Read: read, Wake: func() {},
 		File:     allowance.File{ID: 1, Grow: func() (allowance.Page, error) { return allowance.NewPage(1024), nil }},
 		DrawWait: allowance.DefaultDrawWait, Allowance: allowance.DefaultAllowance,
 		MaxAllowances: allowance.DefaultMaxAllowances, MaxQuotas: allowance.DefaultMaxQuotas,

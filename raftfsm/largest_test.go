@@ -411,6 +411,7 @@ func largestOfTheCluster() []largest {
 		{command: state.PutNode{Node: state.NodeInfo{ID: nodes[0], Name: longestName, RemovedAt: largestNow}}},
 		{command: fsmtest.Settings(21, padded("", state.MaxSettingsText))},
 		{command: state.RaiseLevel{Level: state.Level}, kib: 700, prepare: builder.level4},
+		{command: state.ForceLevel{Level: state.Level}, kib: 700, prepare: builder.level4},
 		{command: state.RecoverCluster{Previous: "one", ClusterID: "two", Node: nodes[0], Lost: nodes[1:], Committed: 1000, Since: 2 * largestNow}, kib: 1200},
 		{command: state.AppendAudit{Events: sellersEvents(600, 0)}, kib: 1000},
 		{command: state.Prune{IdempotencyBefore: largestNow, SessionsBefore: largestNow, AuditBefore: largestNow, RequestsBefore: largestNow}, kib: 1300},

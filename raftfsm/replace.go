@@ -20,7 +20,7 @@ type Replacement struct {
 	// TakenAt is when the backup was taken, in Unix milliseconds. It shows whether the nodes reported their quotas for this backup.
 	TakenAt int64
 	// UsageUntil and RestoredAt bound the gap in usage, in Unix milliseconds. If UsageUntil is 0, the gap begins at the progress that
-	// the backup's nodes had recorded. If RestoredAt is 0, or the cluster's level is too low, no gap is recorded.
+	// the backup's nodes had recorded. If RestoredAt is 0, no gap is recorded.
 	// A cluster that restores its own backup keeps its usage, and has no gap.
 	UsageUntil, RestoredAt int64
 	// KeepSigningKeys leaves the cluster its own signing keys. [Moment.KeepsSigningKeys] decides that.
@@ -49,12 +49,8 @@ func keptKinds(r record.Reader) (string, error) {
 // KeepsSigningKeys reports whether m's cluster must keep its signing keys, because a backup's may be retired ones. A new cluster takes
 // the backup's keys, so that their tokens stay valid. Between two clusters that are in use, the newer key wins: one of them may
 // have been restored from the other before.
-//
-// Below level 8 it reports false, so that the result does not depend on the version of the node that receives the backup.
 func (m *Moment) KeepsSigningKeys(backup Contents) (bool, error) {
 	switch {
-	case m.fsm.Level() < state.Level8:
-		return false, nil
 	case backup.Header.ClusterID == m.header.ClusterID:
 		return true, nil
 	case m.Empty():
@@ -116,7 +112,7 @@ func (m *Moment) WriteReplaced(w io.Writer, backup io.Reader, how Replacement) e
 	if how.KeepSigningKeys {
 		keep += string(record.SigningKey)
 	}
-	gapDue := how.RestoredAt != 0 && m.fsm.Level() >= state.UsageLabelsLevel
+	gapDue := how.RestoredAt != 0
 	if has, err := m.hasUsageOf(r.header, how.TakenAt); err != nil {
 		return err
 	} else if has {

@@ -312,10 +312,9 @@ func TestWriteReplaced_BringsNoRetiredSigningKeyBack(t *testing.T) {
 		want   string
 	}{
 		"the same cluster, after its clock was ahead": {cluster("cluster_a", state.Level8, 4), "kid_4"},
-		"the same cluster, among older nodes":         {cluster("cluster_a", state.Level7, 9, "ada"), "kid_5"},
-		"a new cluster":                               {cluster("cluster_b", state.Level8, 9), "kid_5"},
-		"a copy that has rotated":                     {cluster("cluster_b", state.Level8, 9, "ada"), "kid_9"},
-		"a copy from before a rotation":               {cluster("cluster_b", state.Level8, 3, "ada"), "kid_5"},
+		"a new cluster":                 {cluster("cluster_b", state.Level8, 9), "kid_5"},
+		"a copy that has rotated":       {cluster("cluster_b", state.Level8, 9, "ada"), "kid_9"},
+		"a copy from before a rotation": {cluster("cluster_b", state.Level8, 3, "ada"), "kid_5"},
 	} {
 		f := test.target
 		keeps := fsmtest.Get[bool](t)(moment(t, f).KeepsSigningKeys(held))

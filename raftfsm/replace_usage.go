@@ -16,7 +16,7 @@ const usageKinds = string(record.UsagePage) + string(record.UsageMark) + string(
 // hasUsageOf reports whether the cluster's usage continues that of a backup: the cluster has made the backup, and no restore has
 // replaced its usage since. The cluster then keeps its usage, as it keeps the counts of quotas.
 func (m *Moment) hasUsageOf(backup SnapshotHeader, takenAt int64) (bool, error) {
-	if backup.ClusterID != m.header.ClusterID || m.fsm.Level() < state.UsageLabelsLevel {
+	if backup.ClusterID != m.header.ClusterID {
 		return false, nil
 	}
 	value, err := stored{m.txn}.Get(record.AtUsageCoverage)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"math"
-	"net/http"
 	"slices"
 
 	"sluice/authapi/cluster"
@@ -135,13 +134,9 @@ func (s *Service) passwordCommand(p *PasswordChange) (state.Command, error) {
 	if p.Cleanup == (Cleanup{}) {
 		return p.Set, nil
 	}
-	if s.state.Level() < state.Level3 {
-		return nil, web.NewProblem(http.StatusConflict, "conflict",
-			"identities and keys cannot be removed in a password change until every node has the new version; change only the password, then unlink and revoke them")
-	}
 	c := state.SecureAccount{
 		UserID: p.User.ID, Password: &p.Set, Unlink: p.Cleanup.Identities, At: p.Set.At,
-		AllKeys: p.Cleanup.APIKeys && s.state.Level() >= state.RecoveryLevel,
+		AllKeys: p.Cleanup.APIKeys,
 	}
 	if !c.Unlink {
 		return c, nil

@@ -28,8 +28,6 @@ func membershipEnded(user *state.User) *web.Problem {
 func (s *Service) CheckChoice(organizationID string) error {
 	switch {
 	case organizationID == "":
-	case s.state.Level() < state.Level3:
-		return web.Invalid("organization_id", "cannot be used until every node has the new version; leave it out")
 	case !web.PlainID(organizationID):
 		return NotAMember()
 	}

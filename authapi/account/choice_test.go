@@ -46,8 +46,6 @@ func TestChoice_RolePlanAndAudit(t *testing.T) {
 			t.Errorf("events of %s = %q", org, got)
 		}
 	}
-	e.Cluster.SetLevel(2)
-	e.Want(e.LoginFor(p, team), 422, "invalid_input")
 }
 
 func TestChoice_Refresh(t *testing.T) {

@@ -60,7 +60,7 @@ func (s *Service) handleDeleteMe(c *edge.Call) error {
 
 // endsWithAccount reports whether an organization is deleted with the account of this member.
 func (s *Service) endsWithAccount(m state.Membership) (bool, error) {
-	if m.Role != state.RoleOwner && s.state.Level() >= state.Level7 {
+	if m.Role != state.RoleOwner {
 		return false, nil
 	}
 	members, err := s.state.MembersOf(m.OrganizationID, "", 2)

@@ -12,14 +12,10 @@ import (
 
 // NewUser returns a user who registers, without a user name or a password. vouched is true if a provider vouches for the address.
 func (s *Service) NewUser(c *edge.Call, email string, vouched bool) state.User {
-	user := state.User{
+	return state.User{
 		ID: web.NewID(web.IDUser, c.Now), Email: email, CreatedAt: c.Now.UnixMilli(), PersonalOrg: web.NewID(web.IDOrganization, c.Now),
+		EmailVerified: vouched, MustVerify: s.cfg.Auth.RequireVerifiedEmail && !vouched,
 	}
-	if s.state.Level() >= state.Level10 {
-		user.EmailVerified = vouched
-		user.MustVerify = s.cfg.Auth.RequireVerifiedEmail && !vouched
-	}
-	return user
 }
 
 // MailFirstCode mails a code to a user who has just registered and must verify the address. A failure does not undo the
@@ -35,7 +31,7 @@ func (s *Service) MailFirstCode(c *edge.Call, user *state.User) {
 
 // reserveFirstCode returns the mail for a user who registers, or nil if none is due. An address that can never get it is a 422.
 func (s *Service) reserveFirstCode(c *edge.Call, user *state.User) (*mailing.Reserved, error) {
-	if !user.MustVerify || !s.cfg.Mail.InForce() {
+	if !user.MustVerify || !s.cfg.Mail.Configured() {
 		return nil, nil
 	}
 	if err := mailing.CheckAddress(user.Email); err != nil {
@@ -165,7 +161,7 @@ func hasVerified(user *state.User, email string) bool {
 // the two clicks may be concurrent.
 func (s *Service) verifiedBefore(userID, email string) bool {
 	user, _ := s.state.User(userID) // the caller reports the code's error
-	return user != nil && hasVerified(user, email) && s.state.Level() >= state.Level11
+	return user != nil && hasVerified(user, email)
 }
 
 // verifyEmail gives the caller an address that a code has proved.

@@ -209,18 +209,12 @@ func TestEmail_EveryCodeEnds(t *testing.T) {
 
 func TestEmail_CallsNeedMailInForce(t *testing.T) {
 	t.Parallel()
-	upgrading := startMailer(t, requireVerified)
-	upgrading.Cluster.SetLevel(state.Level9)
-	for _, e := range []*apitest.API{apitest.StartAccounts(t, nil), upgrading.API} {
-		p := e.Register()
-		e.Want(e.Send("POST", emailPath, p.Token, object{}), 404, "mail_not_configured")
-		e.Want(e.Send("PUT", emailPath, p.Token, object{"code": "x"}), 404, "mail_not_configured")
-		e.Want(e.Send("POST", forgotPath, "", object{"email": p.Email}), 404, "mail_not_configured")
-		e.Cluster.SetLevel(state.Level10)
-		wantAddress(e, p.Token, p.Email, false, false)
-		e.CreateKey(p.Token, p.Org, "*")
-	}
-	upgrading.wantMails("", 0)
+	e := apitest.StartAccounts(t, nil)
+	p := e.Register()
+	e.Want(e.Send("POST", emailPath, p.Token, object{}), 404, "mail_not_configured")
+	e.Want(e.Send("PUT", emailPath, p.Token, object{"code": "x"}), 404, "mail_not_configured")
+	e.Want(e.Send("POST", forgotPath, "", object{"email": p.Email}), 404, "mail_not_configured")
+	wantAddress(e, p.Token, p.Email, false, false)
 }
 
 func audienceOf(t *testing.T, token string) string {

@@ -23,8 +23,6 @@ const (
 )
 
 // emailCode is what a code contains. It is sealed for the user's id alone, so that it can still be read after it has ended.
-//
-// Below level 11, a code is sealed for its binding instead, and leaves out Binding and the present address.
 type emailCode struct {
 	Email     string `json:"e,omitempty"` // that the code was mailed to
 	ExpiresAt int64  `json:"t"`           // Unix milliseconds
@@ -45,12 +43,10 @@ func (s *Service) newEmailCode(c *edge.Call, user *state.User, sessionID, newEma
 	if err != nil {
 		return "", err
 	}
-	binding := emailBinding(user, sessionID)
-	purpose, code := binding, emailCode{Email: newEmail, Session: sessionID, ExpiresAt: c.Now.Add(emailCodeLife).UnixMilli()}
-	if s.state.Level() >= state.Level11 {
-		purpose, code.Email, code.Binding = emailPurpose(user), cmp.Or(newEmail, user.Email), state.HashDigest(binding)
-	}
-	sealed, err := secrets.SealOAuth(purpose, code)
+	sealed, err := secrets.SealOAuth(emailPurpose(user), emailCode{
+		Email: cmp.Or(newEmail, user.Email), ExpiresAt: c.Now.Add(emailCodeLife).UnixMilli(),
+		Binding: state.HashDigest(emailBinding(user, sessionID)), Session: sessionID,
+	})
 	return sealed + emailCodeEnd, err
 }
 
@@ -62,27 +58,19 @@ func (s *Service) readEmailCode(c *edge.Call, user *state.User, text string) (em
 	}
 	var code emailCode
 	sealed, whole := strings.CutSuffix(strings.TrimSpace(text), emailCodeEnd)
-	opens := func(purpose string) bool {
-		_, ok := secrets.OpenOAuth(purpose, sealed, &code)
-		return whole && ok
+	if _, genuine := secrets.OpenOAuth(emailPurpose(user), sealed, &code); !genuine || !whole {
+		return "", false, errEmailCode()
 	}
-	genuine := opens(emailPurpose(user))
-	boundTo := func(sessionID string) bool {
-		binding := emailBinding(user, sessionID)
-		return opens(binding) || code.Binding == state.HashDigest(binding)
-	}
-	bound := whole && (boundTo("") || boundTo(c.Principal.SessionID))
-	if !bound && genuine && code.Session != "" && boundTo(code.Session) {
+	boundTo := func(sessionID string) bool { return code.Binding == state.HashDigest(emailBinding(user, sessionID)) }
+	bound := boundTo("") || boundTo(c.Principal.SessionID)
+	if !bound && code.Session != "" && boundTo(code.Session) {
 		asking, err := s.state.TokenAuth(code.Session, user.ID, "")
 		if err != nil {
 			return "", false, err
 		}
 		bound = asking != nil && asking.Session.EndedAt == 0
 	}
-	if !genuine && !bound {
-		return "", false, errEmailCode()
-	}
-	return cmp.Or(code.Email, user.Email), bound && c.Now.UnixMilli() < code.ExpiresAt, nil
+	return code.Email, bound && c.Now.UnixMilli() < code.ExpiresAt, nil
 }
 
 // errEmailCode is not a 401, because clients sign the user out after one.

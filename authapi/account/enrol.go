@@ -57,7 +57,7 @@ func newFactorBody(user *state.User) *factorBody {
 	return &factorBody{CreatedAt: web.FormatTime(user.FactorAt), RecoveryCodesLeft: len(strings.Fields(user.RecoveryHashes))}
 }
 
-// enrollingUser returns the caller's account if it can get a second factor. That needs a level at which every node asks for codes.
+// enrollingUser returns the caller's account if it can get a second factor.
 func (s *Service) enrollingUser(c *edge.Call) (*state.User, error) {
 	user, err := s.OwnAccount(c)
 	if err != nil {
@@ -66,9 +66,7 @@ func (s *Service) enrollingUser(c *edge.Call) (*state.User, error) {
 	if user.FactorAt != 0 {
 		return nil, web.NewProblem(http.StatusConflict, state.CodeConflict, "the account already has a second factor; remove it first")
 	}
-	ctx, cancel := c.Context()
-	defer cancel()
-	return user, s.cluster.NeedLevel(ctx, state.Actor{}, s.state.Level(), state.LevelOf(state.TypeSetSecondFactor))
+	return user, nil
 }
 
 func (s *Service) handleBeginEnrolment(c *edge.Call) error {

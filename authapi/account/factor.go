@@ -110,9 +110,6 @@ func (s *Service) useCode(c *edge.Call, use state.UseCode) (bool, error) {
 
 // countWrongCode keeps the count in the replicated state, because no window or restart may end it.
 func (s *Service) countWrongCode(c *edge.Call, user *state.User) error {
-	if s.state.Level() < state.Level7 {
-		return nil
-	}
 	_, err := s.useCode(c, state.UseCode{UserID: user.ID, FactorAt: user.FactorAt, Wrong: true})
 	return err
 }

@@ -52,20 +52,17 @@ func TestFirstProof_GivesNoSellerAway(t *testing.T) {
 	for _, tt := range []struct {
 		role             string
 		seller, verified bool
-		level            uint64
 		mails            int
 	}{
-		{state.RoleOwner, true, false, state.Level11, 0},
-		{state.RoleAdmin, true, false, state.Level11, 0},
-		{state.RoleMember, true, false, state.Level11, 1},
-		{state.RoleAdmin, false, false, state.Level11, 1},
-		{state.RoleAdmin, true, true, state.Level11, 1},
-		{state.RoleAdmin, true, false, state.Level10, 1},
+		{state.RoleOwner, true, false, 0},
+		{state.RoleAdmin, true, false, 0},
+		{state.RoleMember, true, false, 1},
+		{state.RoleAdmin, false, false, 1},
+		{state.RoleAdmin, true, true, 1},
 	} {
 		t.Run(fmt.Sprintf("%+v", tt), func(t *testing.T) {
 			t.Parallel()
 			e := startMailer(t)
-			e.Cluster.SetLevel(tt.level)
 			p, team := e.Register(), e.Team(e.Register())
 			e.Join(p, team, tt.role)
 			e.Import(object{"type": "organization", "id": team, "seller": tt.seller})

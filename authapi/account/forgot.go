@@ -108,7 +108,7 @@ func (s *Service) mayResetByMail(user *state.User, now time.Time, m *mailing.Mai
 // isUnverifiedSellerAdmin reports whether a user is an owner or admin of a seller, and has not verified the address. The address may
 // be mistyped, and a reset would then give the seller's customers to whoever reads that mailbox.
 func (s *Service) isUnverifiedSellerAdmin(user *state.User) (bool, error) {
-	if user.EmailVerified || s.state.Level() < state.Level11 {
+	if user.EmailVerified {
 		return false, nil
 	}
 	managed, _, err := s.organizationsOf(user.ID, []string{state.RoleOwner, state.RoleAdmin})

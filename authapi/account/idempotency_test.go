@@ -37,18 +37,6 @@ func TestIdempotency_BackupOpensNoAnswer(t *testing.T) {
 		return text
 	}
 
-	// Answers of before the upgrade can be repeated after it.
-	e.Cluster.SetLevel(2)
-	old := e.Send("POST", "/api/v1/api-keys", p.Token, body, "Idempotency-Key", "old")
-	e.Want(old, 201, "")
-	if !strings.Contains(opened(), old.Object(t)["key"].(string)) {
-		t.Error("an older node could not repeat the answer")
-	}
-	e.Cluster.SetLevel(state.Level)
-	if again := e.Send("POST", "/api/v1/api-keys", p.Token, body, "Idempotency-Key", "old"); again.Status != 201 || again.Body != old.Body {
-		t.Errorf("repeated: %d %s", again.Status, again.Body)
-	}
-
 	made := e.Send("POST", "/api/v1/api-keys", p.Token, body, "Idempotency-Key", "new")
 	e.Want(made, 201, "")
 	rotate := "/api/v1/api-keys/" + made.Object(t)["id"].(string) + "/rotate"

@@ -38,8 +38,6 @@ func (s *Service) handleToken(c *edge.Call) error {
 		return web.InvalidForm("the form has no grant_type; send grant_type=" + grantClient)
 	case form["grant_type"] != grantClient:
 		return web.NewProblem(http.StatusBadRequest, "unsupported_grant_type", "grant_type must be "+grantClient+"; users sign in at /api/v1/auth/login")
-	case s.state.Level() < state.Level3:
-		return web.NewProblem(http.StatusBadRequest, "unsupported_grant_type", "tokens for API keys do not work until every node has the new version; use the key itself")
 	}
 	scopes, err := grantedScopes(c, form["scope"])
 	if err != nil {

@@ -126,8 +126,6 @@ func TestKeyToken_Refusals(t *testing.T) {
 			t.Errorf("case %d: %d %s, want %d %s", i, a.Status, a.Body, c.status, c.oauth)
 		}
 	}
-	e.Cluster.SetLevel(2)
-	e.Want(e.Form("/oauth2/token", secret, apitest.ClientGrant), 400, "unsupported_grant_type")
 }
 
 func TestKeyToken_ChangesNoKeysOrMembers(t *testing.T) {

@@ -13,9 +13,9 @@ import (
 // A locked account may be a stranger's, and has nothing to protect. So its address is provisional: the account replaces it without a
 // code, and loses it to an operator, an import or a provider. A registration proves nothing, and therefore takes nothing.
 
-// ProvisionalEmails reports whether accounts can be locked, and the cluster's level has the rules of this file.
+// ProvisionalEmails reports whether accounts can be locked.
 func (s *Service) ProvisionalEmails() bool {
-	return s.cfg.Auth.RequireVerifiedEmail && s.state.Level() >= state.Level11
+	return s.cfg.Auth.RequireVerifiedEmail
 }
 
 // HasProvisionalEmail reports whether a user's account is locked under those rules.
@@ -91,7 +91,7 @@ func (s *Service) correctEmail(c *edge.Call, user *state.User, email string) (ma
 
 // ResetAdvice tells the owner of an address how to get into the account that has it. It does not depend on that account.
 func (s *Service) ResetAdvice() string {
-	if s.cfg.Mail.InForce() && !s.cfg.Auth.NoPasswords {
+	if s.cfg.Mail.Configured() && !s.cfg.Auth.NoPasswords {
 		return "reset the password (POST /api/v1/auth/password/forgot); if no mail comes, ask an operator"
 	}
 	return "ask an operator to reset the account"

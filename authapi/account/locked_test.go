@@ -51,7 +51,7 @@ func TestLocked_LosesItsAddress(t *testing.T) {
 			e.signInAs("1", address, true, "")
 		}},
 	}
-	losses := map[string]int{"locked": 1, "disabled": 1, "verified meanwhile": 0, "setting turned off": 0, "level 10": 0}
+	losses := map[string]int{"locked": 1, "disabled": 1, "verified meanwhile": 0, "setting turned off": 0}
 	for name, way := range ways {
 		for holder, want := range losses {
 			t.Run(name+"/"+holder, func(t *testing.T) {
@@ -65,8 +65,6 @@ func TestLocked_LosesItsAddress(t *testing.T) {
 					user.DisabledAt = 1
 				case "verified meanwhile":
 					e.Cluster.BeforeNext(way.command, func() { e.Want(e.confirm(p.Token, e.inbox.Next(p.Email).Code()), 200, "") })
-				case "level 10":
-					e.Cluster.SetLevel(state.Level10)
 				}
 				e.Cluster.PutUser(*user)
 				way.take(e, p.Email)
@@ -148,23 +146,6 @@ func TestLocked_ACorrectionLosesItsRaces(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestLocked_CodesOutlastTheUpgrade(t *testing.T) {
-	t.Parallel()
-	e := startMailer(t, requireVerified)
-	e.Cluster.SetLevel(state.Level10)
-	verifying, changing, resetting := e.Register(), e.Register(), e.Register()
-	change := e.changeCode(changing, "new@example.com")
-	wantAddress(e.API, changing.Token, changing.Email, false, true)
-	if _, err := e.Server.Repairs().SetEmail(t.Context(), apitest.Operator, resetting.ID, "corrected@example.com"); err != nil {
-		t.Fatal(err)
-	}
-	reset := e.forgot("corrected@example.com")
-	e.Cluster.SetLevel(state.Level11)
-	e.Want(e.confirm(verifying.Token, e.inbox.Next(verifying.Email).Code()), 200, "")
-	e.Want(e.confirm(changing.Token, change), 200, "")
-	e.Want(useCode(e.API, resetting.Name, reset, nextPassword), 200, "")
 }
 
 func TestLocked_AResetCodeFollowsItsAddress(t *testing.T) {

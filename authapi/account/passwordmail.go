@@ -12,7 +12,7 @@ import (
 // An unverified address gets no mail. It may be a stranger's, whom the mail would prompt to take the account by a reset.
 func (s *Service) reportNewPassword(c *edge.Call, user *state.User, replaced oneTime) {
 	verified := user.EmailVerified || replaced == byMail
-	if !verified || !s.cfg.Mail.InForce() {
+	if !verified || !s.cfg.Mail.Configured() {
 		return
 	}
 	m := s.cfg.Mail.NewExempt(c, mailing.Password, mailing.ToUser(user)) // a thief could use up the client's limit first

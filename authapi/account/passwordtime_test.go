@@ -84,16 +84,6 @@ func TestLogin_AnyKeyboard(t *testing.T) {
 			t.Errorf("after a change: %d", got)
 		}
 	}
-	// Nodes of older versions have to find the password right, too.
-	e.Cluster.SetLevel(2)
-	e.Want(e.Send("POST", "/api/v1/auth/register", "", object{"username": "early", "email": "early@example.com", "password": apart}), 201, "")
-	if first, second := signIn("early", apart), signIn("early", composed); first != 200 || second != 401 {
-		t.Errorf("while the cluster is being upgraded: %d, %d", first, second)
-	}
-	e.Cluster.SetLevel(3)
-	if first, second := signIn("early", apart), signIn("early", composed); first != 200 || second != 200 {
-		t.Errorf("after the upgrade: %d, %d", first, second)
-	}
 	// A hash that was made of the password as it was sent.
 	salt := []byte("saltsaltsaltsalt")
 	old := "$argon2id$v=19$m=8,t=1,p=1$" + base64.RawStdEncoding.EncodeToString(salt) + "$" + base64.RawStdEncoding.EncodeToString(argon2.IDKey([]byte(apart), salt, 1, 8, 1, 32))

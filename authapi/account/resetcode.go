@@ -126,7 +126,7 @@ func (s *Service) resetPassword(ctx context.Context, c *edge.Call, user *state.U
 	stays, err := s.ChangePassword(ctx, PasswordChange{
 		User: user, Set: set, Cleanup: Cleanup{Identities: !user.OwnsEmail(identities)}, Event: event,
 		roles:     organization.Permissions()[organization.OpManageKeys].Roles,
-		newPerson: !user.EmailVerified && s.state.Level() >= state.Level11,
+		newPerson: !user.EmailVerified,
 	})
 	return &stays, err
 }

@@ -117,9 +117,7 @@ func (s *Service) renew(c *edge.Call, keys *credential.Secrets, presented creden
 	cmd := state.RefreshSession{
 		SessionID: session.ID, PresentedHash: presented.Hash(), SuccessorHash: next.Hash(), At: c.Now.UnixMilli(),
 		GraceMillis: s.cfg.Auth.RefreshReuseGrace.Milliseconds(), ExpiresAt: expires, ReuseAudit: cluster.InOrder(reused, ended),
-	}
-	if s.state.Level() >= state.Level3 { // every token spent within the grace period may come again, not only the last
-		cmd.Generation = next.Generation()
+		Generation: next.Generation(), // every token spent within the grace period may come again, not only the last
 	}
 	if chosen != "" {
 		cmd.OrganizationID = chosen

@@ -84,19 +84,6 @@ func TestRefresh_ManyTabs(t *testing.T) {
 	e.Want(e.Refresh(chain[3]), 401, "refresh_token_reused")
 }
 
-// TestRefresh_OlderVersions: a cluster that is being upgraded keeps the token that was spent last.
-func TestRefresh_OlderVersions(t *testing.T) {
-	t.Parallel()
-	e := apitest.StartAccounts(t, nil)
-	e.Cluster.SetLevel(2)
-	p := e.Register()
-	second := e.Refresh(p.Refresh).Object(t)["refresh_token"].(string)
-	third := e.Refresh(second).Object(t)["refresh_token"].(string)
-	e.Want(e.Refresh(second), 200, "")
-	e.Want(e.Refresh(p.Refresh), 401, "refresh_token_reused")
-	e.Want(e.Refresh(third), 401, "refresh_token_reused")
-}
-
 func TestRefresh_GraceOff(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, func(cfg *authapi.Config) { cfg.Auth.RefreshReuseGrace = 0 })

@@ -53,13 +53,7 @@ func (s *Service) revokeEachKey(ctx context.Context, p *PasswordChange, skip fun
 
 // revocations returns the commands that revoke keys of the user.
 func (s *Service) revocations(p *PasswordChange, keys []state.APIKey) (commands []state.SecureAccount) {
-	most := keysAtOnce
-	madeByKey := func(k state.APIKey) bool { return k.CreatedBy != p.User.ID }
-	if s.state.Level() < state.Level7 && slices.ContainsFunc(keys, madeByKey) {
-		// The rule takes all keys at once, and rewrites up to state.MaxKeyChain records of 24 KB for each.
-		most = 4
-	}
-	for some := range slices.Chunk(keys, most) {
+	for some := range slices.Chunk(keys, keysAtOnce) {
 		c := state.SecureAccount{UserID: p.User.ID, Operator: p.roles == nil, Roles: p.roles, At: p.Set.At}
 		for _, k := range some {
 			c.Keys = append(c.Keys, k.ID)

@@ -31,7 +31,7 @@ func Slots(name string, limit int64, by ...policy.Dimension) policy.Policy {
 func UseLog(tb testing.TB, c *authapi.Config, change ...func(*limiter.Config)) *limiter.Limiter {
 	tb.Helper()
 	cluster := c.Cluster.(*authtest.Cluster)
-	cfg := limiter.Config{NodeID: "a", Incarnation: 1, Clock: c.Clock, ReadQuotas: cluster.Quota, OtherQuotas: cluster.OtherQuotas, Level: cluster.Level}
+	cfg := limiter.Config{NodeID: "a", Incarnation: 1, Clock: c.Clock, ReadQuotas: cluster.Quota, OtherQuotas: cluster.OtherQuotas}
 	for _, f := range change {
 		f(&cfg)
 	}

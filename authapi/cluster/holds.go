@@ -29,10 +29,9 @@ type abandonedHold struct {
 	claim      *state.Idempotency // nil for none
 }
 
-// NameHold makes a claim name the hold that it is about to open, so that a retry can get that hold. claim may be nil. Below level
-// 14 it does nothing, because a node of 0.13.0 would release the hold even after such a retry.
-func NameHold(claim *state.Idempotency, id quota.HoldID, level uint64) {
-	if claim != nil && level >= state.Level14 {
+// NameHold makes a claim name the hold that it is about to open, so that a retry can get that hold. claim may be nil.
+func NameHold(claim *state.Idempotency, id quota.HoldID) {
+	if claim != nil {
 		claim.Hold = id[:]
 	}
 }

@@ -58,9 +58,6 @@ func AtLevel(ctx context.Context, by state.Actor, have, need uint64) (context.Co
 	return context.WithValue(ctx, preparationKey{}, p), nil
 }
 
-// LevelFor returns the lowest level at which the context's commands will be applied, in a cluster of level have.
-func LevelFor(ctx context.Context, have uint64) uint64 { return max(have, preparationOf(ctx).level) }
-
 // After returns a context whose commands are preceded by first. Applying first again must change nothing.
 func After(ctx context.Context, first state.Command) context.Context {
 	p := preparationOf(ctx)

@@ -39,7 +39,7 @@ func NewKey(env string) (secret string, hash [32]byte, prefix string) {
 
 // NewKey is like the function NewKey, with the configured prefix.
 func (s *Store) NewKey(env string) (secret string, hash [32]byte, prefix string) {
-	if s.cfg.Auth.KeyPrefix == "" || s.state.Level() < state.Level4 { // an older node knows only the default prefix
+	if s.cfg.Auth.KeyPrefix == "" {
 		return NewKey(env)
 	}
 	return newKey(s.cfg.Auth.KeyPrefix, env)

@@ -6,7 +6,6 @@ import (
 	"sluice/authapi/edge/browser"
 	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
-	"sluice/raftfsm/state"
 )
 
 // Browser returns c as it concerns cookies and CSRF.
@@ -42,9 +41,6 @@ func publicDocument(end *endpoint) bool {
 
 // takePreflight spends from the address's limit for preflights, and from nothing that the request itself will need.
 func (c *Call) takePreflight() error {
-	if c.edge.state.Level() < state.Level8 { // older nodes count preflights as documents, and two counters would admit both limits
-		return c.takeDocument()
-	}
 	c.decide().GatherPreflight()
 	return c.take()
 }

@@ -10,7 +10,6 @@ import (
 	"sluice/authapi/usage/meter"
 	"sluice/authapi/web"
 	"sluice/limiter/quota"
-	"sluice/raftfsm/state"
 )
 
 // hold returns the hold for the described call c. It belongs to the service's organization, because the customer must not settle it.
@@ -23,9 +22,6 @@ func (q *Check) hold(c *Call, service *credential.Entry) *policy.Hold {
 	organization := service.Principal.OrganizationID
 	id := quota.NewHoldID(organization, random)
 	return &policy.Hold{ID: id, Units: q.Hold, Open: func(h *quota.Hold, held meter.Held) (bool, error) {
-		if len(held.Least) > 0 && c.Level() < state.Level6 {
-			return false, web.Invalid("hold", "cannot be used with a fixed price until all nodes are upgraded and the cluster's level is 6")
-		}
 		held.Who, held.Environment, held.Tag = whoIs(c.Principal), c.Principal.Environment, c.statedCost.tag
 		held.TimeZone = c.timeZone()
 		if c.to.target != nil {
@@ -37,7 +33,7 @@ func (q *Check) hold(c *Call, service *credential.Entry) *policy.Hold {
 		ctx, cancel := c.Context()
 		defer cancel()
 		change := quota.HoldChange{ID: id, Organization: organization, Open: h, TTL: q.HoldFor.Milliseconds()}
-		cluster.NameHold(q.Claim, id, c.Level())
+		cluster.NameHold(q.Claim, id)
 		result, err := c.edge.cluster.OpenHold(ctx, change, q.Claim)
 		if cluster.RefusedWith(err, string(quota.NoRoom)) { // a verdict, because an error would pass a service that fails open
 			return false, web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceeded",

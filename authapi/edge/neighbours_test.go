@@ -96,12 +96,6 @@ func TestPreflights_FollowTheHighestRateOfTheirRoute(t *testing.T) {
 		}
 		e.Want(e.Do("GET", "/openapi.json", "", "X-Forwarded-For", from), 200, "")
 	}
-
-	// Older nodes count preflights as documents. With two counters, an address would get both limits.
-	e.Cluster.SetLevel(state.Level7)
-	if got := passing("192.0.2.99", "/tiles"); got != 2 {
-		t.Errorf("%d preflights passed below level 8, want the 2 of documents", got)
-	}
 }
 
 func TestRegistration_HasItsOwnLimit(t *testing.T) {

@@ -43,7 +43,7 @@ func (c *Call) cursors() web.Cursors {
 			of = c.Principal.OrganizationID
 		}
 	}
-	return web.NewCursors(c.edge.state.Level(), c.to.route.Pattern, of, c.to.route.Query, c.Query)
+	return web.NewCursors(c.to.route.Pattern, of, c.to.route.Query, c.Query)
 }
 
 // PageArgs reads ?limit= and ?cursor=. The cursor is what WritePage was given as next, "" for the first page.
@@ -60,6 +60,3 @@ type page struct {
 func (c *Call) WritePage(data any, next string) error {
 	return c.WriteJSON(http.StatusOK, page{Data: data, NextCursor: c.cursors().Cursor(next)})
 }
-
-// Level returns the cluster's feature level.
-func (c *Call) Level() uint64 { return c.edge.state.Level() }

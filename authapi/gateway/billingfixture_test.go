@@ -564,7 +564,7 @@ func (s *billingFixture) kill() {
 	if err := os.CopyFS(dir, os.DirFS(s.journal)); err != nil {
 		s.T.Fatal(err)
 	}
-	if err := openMeter(s.T, dir).Send(state.Level, s.propose); err != nil {
+	if err := openMeter(s.T, dir).Send(s.propose); err != nil {
 		s.T.Fatal(err)
 	}
 }
@@ -613,11 +613,6 @@ func settles(cost int64) func(*billingFixture) {
 			}
 		}
 	}
-}
-
-func (s *billingFixture) settleAtLevel5() {
-	s.Cluster.SetLevel(5)
-	settles(statedCost)(s)
 }
 
 // failHolds makes the proposals about holds fail.

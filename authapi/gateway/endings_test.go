@@ -178,7 +178,6 @@ var endings = map[string][]ending{
 		ending{"settled above the hold", settles(highCost), "admitted", stated(highCost)},
 		ending{"released", settles(0), "admitted", stated(0)},
 		ending{"the settling node never hears of the commit", (*billingFixture).settleUnheard, "admitted", stated(statedCost)},
-		ending{"settled at level 5", (*billingFixture).settleAtLevel5, "admitted", stated(statedCost)},
 		ending{"expired", (*billingFixture).expire, "admitted", stated(0)},
 		ending{"the log does not take the hold", (*billingFixture).failToHold, "failed", bill{}},
 		ending{"the node never hears that the log has the hold", (*billingFixture).holdUnheard, "failed", bill{}},
@@ -233,7 +232,7 @@ func TestEndings(t *testing.T) {
 
 func TestEndings_AreThoseOfTheManual(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/sell/charges.md")
+	page, err := os.ReadFile("../../docs/reference/billing.md")
 	_, table, found := strings.Cut(string(page), "| what happened | the request pays |\n| --- | --- |\n")
 	if !found {
 		t.Fatalf("the manual has no table of charges: %v", err)

@@ -187,15 +187,6 @@ func TestPrices_ADeniedRequestPaysNoPrice(t *testing.T) {
 	apitest.WaitFor(t, func() error { return s.check("failed", onlyRates) })
 }
 
-func TestPrices_AHoldKeepsAPriceFromLevel6(t *testing.T) {
-	t.Parallel()
-	s := newBillingFixture(t)
-	s.setPrices("priced", fixedRows)
-	s.Cluster.SetLevel(5)
-	s.wantStatus(verifies("hold", advance)(s, "POST", "/llm"), 403)
-	apitest.WaitFor(t, func() error { return s.check("failed", bill{}) })
-}
-
 func TestPrices_ASpellingCannotChooseThePrice(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartGateway(t, status(200), func(c *authapi.Config, r *route.Route) {

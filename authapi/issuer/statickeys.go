@@ -45,12 +45,6 @@ func UnusableKeys(text string) []UnusableKey {
 	return set.unusable
 }
 
-// NeedsConversion reports whether a valid text has no usable key in the exact form of RFC 7518. Nodes of 0.11.0 refuse such a text.
-func NeedsConversion(text string) bool {
-	set, err := readStaticKeys(text)
-	return err == nil && (isPEM(text) || !slices.ContainsFunc(set.keys, func(k *key) bool { return !k.resized }))
-}
-
 // staticKeys is what [Settings.JWKS] contains.
 type staticKeys struct {
 	keys     Keys

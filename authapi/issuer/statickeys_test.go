@@ -119,9 +119,6 @@ func TestStaticKeys_ACoordinateIsANumber(t *testing.T) {
 		x := append(make([]byte, zeros), point[2:33]...)
 		text := i.JSON(m{"kty": "EC", "crv": "P-256", "x": strictBase64.EncodeToString(x), "y": strictBase64.EncodeToString(point[33:])})
 		openStatic(t, i, text).valid(i.Sign("ES256", key, nil, i.JSON(i.Claims(nil))))
-		if got, want := NeedsConversion(text), len(x) != 32; got != want {
-			t.Errorf("an x of %d bytes needs a conversion: got %t, want %t", len(x), got, want)
-		}
 	}
 }
 

@@ -135,32 +135,26 @@ func TestKeyVerify_ARefusedHoldWritesNothingForItsKey(t *testing.T) {
 		"credits are held": {[]int{1000}, 1, "balance_held"},
 		"over the rate":    {[]int{1, 1, 1, 1}, 1, "rate_limit_exceeded"},
 	} {
-		for _, level := range []uint64{state.Level12, state.Level13} {
-			t.Run(fmt.Sprint(name, " at level ", level), func(t *testing.T) {
-				t.Parallel()
-				s := openHoldShop(t)
-				s.Cluster.SetLevel(level)
-				for i, units := range tt.held {
-					s.hold(fmt.Sprint("earlier-", i), units, "valid")
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := openHoldShop(t)
+			for i, units := range tt.held {
+				s.hold(fmt.Sprint("earlier-", i), units, "valid")
+			}
+			var writes atomic.Int64
+			s.Cluster.SetOnPropose(func(cmd state.Command) (bool, error) {
+				if slices.Contains([]uint16{state.TypeChangeHold, state.TypeClaimRequest, state.TypeEndClaim}, cmd.CommandType()) {
+					writes.Add(1)
 				}
-				var writes atomic.Int64
-				s.Cluster.SetOnPropose(func(cmd state.Command) (bool, error) {
-					if slices.Contains([]uint16{state.TypeChangeHold, state.TypeClaimRequest, state.TypeEndClaim}, cmd.CommandType()) {
-						writes.Add(1)
-					}
-					return false, nil
-				})
-				s.hold("", tt.units, tt.code)
-				want := writes.Swap(0)
-				if level < state.Level13 {
-					want += 2
-				}
-				s.hold("refused", tt.units, tt.code)
-				if got := writes.Load(); got != want {
-					t.Errorf("got %d writes, want %d", got, want)
-				}
+				return false, nil
 			})
-		}
+			s.hold("", tt.units, tt.code)
+			want := writes.Swap(0)
+			s.hold("refused", tt.units, tt.code)
+			if got := writes.Load(); got != want {
+				t.Errorf("got %d writes, want %d", got, want)
+			}
+		})
 	}
 }
 

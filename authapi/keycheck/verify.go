@@ -21,7 +21,6 @@ import (
 	"sluice/authapi/usage/meter"
 	"sluice/authapi/web"
 	"sluice/limiter/quota"
-	"sluice/raftfsm/state"
 )
 
 // Request asks about one credential.
@@ -140,8 +139,6 @@ func (q *check) readHold(c *edge.Call) (field, detail string) {
 		return "hold", fmt.Sprintf("must be from 1 to %d", policy.MaxCost)
 	case q.ttl != nil && (*q.ttl < 1 || *q.ttl > quota.MaxTTL/1000):
 		return "ttl_seconds", fmt.Sprintf("must be from 1 to %d", quota.MaxTTL/1000)
-	case c.Level() < state.LevelOf(state.TypeChangeHold):
-		return "hold", "cannot be used until all nodes are upgraded and the cluster's level is 5"
 	}
 	if q.Hold, q.HoldFor = *q.hold, defaultHoldFor; q.ttl != nil {
 		q.HoldFor = time.Duration(*q.ttl) * time.Second

@@ -50,7 +50,7 @@ func (s *Balances) caller(by Operator, note string) prepaid.Caller {
 func (s *Balances) List(ctx context.Context, query func(string) string) (Page[prepaid.Balance], error) {
 	org := query("organization_id")
 	list := func(context.Context, *state.Organization) (Page[prepaid.Balance], error) {
-		cursors := web.NewCursors(state.Level, "operators' balances", org, prepaid.ListQuery, query)
+		cursors := web.NewCursors("operators' balances", org, prepaid.ListQuery, query)
 		limit, after, err := cursors.Read(query)
 		if err != nil {
 			return Page[prepaid.Balance]{}, err
@@ -81,7 +81,7 @@ func (s *Balances) Get(ctx context.Context, id string) (prepaid.Balance, error) 
 // Entries returns a page of a balance's history.
 func (s *Balances) Entries(ctx context.Context, id string, query func(string) string) (Page[prepaid.Entry], error) {
 	return readBalance(ctx, s, id, func(ctx context.Context, b *quota.Balance) (Page[prepaid.Entry], error) {
-		cursors := web.NewCursors(state.Level, "operators' entries", id, nil, query)
+		cursors := web.NewCursors("operators' entries", id, nil, query)
 		limit, after, err := cursors.Read(query)
 		if err != nil {
 			return Page[prepaid.Entry]{}, err

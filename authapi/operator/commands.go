@@ -214,12 +214,6 @@ func (s *Service) ResetPassword(ctx context.Context, by Operator, name string, c
 	if err != nil {
 		return OneTimePassword{}, operatorError(err)
 	}
-	needsLinks := cleanup.Identities || cleanup == account.Cleanup{}
-	if s.cfg.Auth.NoPasswords && needsLinks { // after all checks, but before the commands are chosen: they depend on the level
-		if err := s.needClaims(ctx); err != nil {
-			return OneTimePassword{}, operatorError(err)
-		}
-	}
 	event := func(name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent {
 		return by.event(now, name, organizationID, subjectType, subjectID, detail...)
 	}
@@ -364,7 +358,7 @@ type AuditPage = Page[cluster.AuditEntry]
 // AuditLog lists audit events, newest first. query takes the filters of the public endpoint. Without organization_id it lists
 // all events, including those that belong to no organization.
 func (s *Service) AuditLog(query func(name string) string) (AuditPage, error) {
-	cursors := web.NewCursors(s.state.Level(), "operators' audit log", query("organization_id"), organization.AuditQuery, query)
+	cursors := web.NewCursors("operators' audit log", query("organization_id"), organization.AuditQuery, query)
 	limit, before, err := cursors.Read(query)
 	if err != nil {
 		return AuditPage{}, err

@@ -41,17 +41,6 @@ func (rs *Repairs) CreateUser(ctx context.Context, by Operator, username, email 
 	at, org := now.UnixMilli(), web.NewID(web.IDOrganization, now)
 	user := state.User{ID: web.NewID(web.IDUser, now), Username: username, Email: email, EmailVerified: verified, CreatedAt: at, PersonalOrg: org}
 	made := CreatedUser{UserID: user.ID, Username: username, Email: email, EmailVerified: verified, OrganizationID: org}
-	var need uint64
-	switch {
-	case verified:
-		need = state.Level10
-	case s.cfg.Auth.NoPasswords:
-		need = state.Level7
-	}
-	ctx, err := cluster.AtLevel(ctx, asOperator, s.state.Level(), need)
-	if err != nil {
-		return CreatedUser{}, operatorError(err)
-	}
 	if !s.cfg.Auth.NoPasswords {
 		secret, hash, err := s.newOneTime(ctx)
 		if err != nil {
@@ -61,9 +50,7 @@ func (rs *Repairs) CreateUser(ctx context.Context, by Operator, username, email 
 		user.PasswordHash = password.OneTimeHash(hash, until)
 		made.Password, made.ExpiresAt = secret, web.FormatTime(until)
 	}
-	if cluster.LevelFor(ctx, s.state.Level()) >= state.Level7 {
-		user.Unclaimed = state.UnclaimedCreated
-	}
+	user.Unclaimed = state.UnclaimedCreated
 	if err := s.catchUpOnLocked(); err != nil {
 		return CreatedUser{}, operatorError(err)
 	}
@@ -86,12 +73,4 @@ func (rs *Repairs) CreateUser(ctx context.Context, by Operator, username, email 
 		return CreatedUser{}, operatorError(err)
 	}
 	return made, nil
-}
-
-// needClaims returns an error unless the cluster knows [state.ClaimAccount]. Without passwords, no other way leads into an account
-// that has no identity.
-func (s *Service) needClaims(ctx context.Context) error {
-	ctx, cancel := s.operatorContext(ctx)
-	defer cancel()
-	return s.cluster.NeedLevel(ctx, asOperator, s.state.Level(), state.Level7)
 }

@@ -57,11 +57,6 @@ func (r repair) setUserDisabled(ctx context.Context, name string, disabled bool,
 	cmd.Audit = r.audit(event, user.PersonalOrg, cluster.KindUser, user.ID, detail...)
 	ctx, cancel := r.operatorContext(ctx)
 	defer cancel()
-	if cmd.KeepSellerKeys {
-		if ctx, err = cluster.AtLevel(ctx, asOperator, r.state.Level(), state.Level12); err != nil {
-			return User{}, operatorError(err)
-		}
-	}
 	if _, err := r.cluster.Propose(ctx, cmd); err != nil {
 		return User{}, operatorError(err)
 	}

@@ -48,27 +48,6 @@ func TestImport_VerifiesOnlyTheAccountsThatItCreates(t *testing.T) {
 	wantVerified(other, "bob", false)
 }
 
-// A member of the previous version would stop at a field that it does not know.
-func TestImport_KeepsVerifiedAddressesFromOlderMembers(t *testing.T) {
-	t.Parallel()
-	e := apitest.StartAccounts(t, nil)
-	e.Cluster.SetLevel(state.Level9)
-	if report := e.Import(apitest.Object{"type": "user", "email": "ada@example.com", "email_verified": true}); report.Failed != 1 {
-		t.Errorf("the report is %+v, want a failure", report)
-	}
-	for _, user := range []state.User{{EmailVerified: true}, {MustVerify: true}, {EmailVersion: 1}} {
-		user.ID, user.Username, user.Email, user.PersonalOrg = "usr_1", "ada", "ada@example.com", "org_1"
-		var lines bytes.Buffer
-		if err := operator.WriteBackupLines(&lines, []state.BackupRow{{User: &user, Organization: &state.Organization{ID: "org_1", Personal: true}}}); err != nil {
-			t.Fatal(err)
-		}
-		report, err := e.Server.Import(t.Context(), &lines, 1, false)
-		if err != nil || report.Failed != 1 || !strings.Contains(report.Errors[0].Detail, "all nodes") {
-			t.Errorf("%+v: the report is %+v (%v), want a failure", user, report, err)
-		}
-	}
-}
-
 // A stranger could register with a colleague's address, wait for what an operator gives to it, and then correct the address.
 func TestOperators_GiveNothingToALockedAccount(t *testing.T) {
 	t.Parallel()

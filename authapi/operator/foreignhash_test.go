@@ -134,10 +134,6 @@ func TestImport_ForeignHashes(t *testing.T) {
 			t.Errorf("%s: %+v", hash, report)
 		}
 	}
-	e.Cluster.SetLevel(2) // some nodes could not read it
-	if report := e.Import(line("early", hashes[8][1]), line("earlier", hashes[0][1])); report.Failed != 1 || report.Users != 1 {
-		t.Errorf("while the cluster is being upgraded: %+v", report)
-	}
 }
 
 // keyWorker is an apitest.CountingWorker of other programs' hashes too.

@@ -116,10 +116,7 @@ func TestImport_TakesAnExportWithLostAddresses(t *testing.T) {
 	wantOutcome(t, e.Import(lines...), "0 users, 0 keys, 4 exist, 0 updated, 0 failed")
 
 	other.Import(apitest.Object{"type": "user", "username": first.Name, "email": "namesake@example.com"})
-	other.Cluster.SetLevel(state.Level10)
-	wantOutcome(t, other.Import(lines...), "2 users, 0 keys, 0 exist, 0 updated, 2 failed")
-	other.Cluster.SetLevel(state.Level11)
-	wantOutcome(t, other.Import(lines...), "2 users, 0 keys, 2 exist, 0 updated, 0 failed")
+	wantOutcome(t, other.Import(lines...), "4 users, 0 keys, 0 exist, 0 updated, 0 failed")
 	wantOutcome(t, other.Import(lines...), "0 users, 0 keys, 4 exist, 0 updated, 0 failed")
 	wantOutcome(t, other.Import(apitest.Object{"type": "user", "username": "no-id", "email": ""}), "0 users, 0 keys, 0 exist, 0 updated, 1 failed")
 }
@@ -130,9 +127,6 @@ func TestImport_TakesBackAVerifiedMark(t *testing.T) {
 	line := apitest.Object{"type": "user", "email": "ada@example.com", "email_verified": true}
 	e.Import(line)
 	line["email_verified"] = false
-	e.Cluster.SetLevel(state.Level10)
-	wantOutcome(t, e.Import(line), "0 users, 0 keys, 1 exist, 0 updated, 0 failed")
-	e.Cluster.SetLevel(state.Level11)
 	line["id"] = e.Register().ID
 	wantOutcome(t, e.Import(line), "0 users, 0 keys, 0 exist, 0 updated, 1 failed")
 	delete(line, "id")

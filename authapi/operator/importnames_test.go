@@ -159,19 +159,3 @@ func TestImport_ContestedNameByAddressOrID(t *testing.T) {
 		}
 	}
 }
-
-func TestImport_OnlyANamesakeRaisesTheLevel(t *testing.T) {
-	t.Parallel()
-	e := apitest.StartAccounts(t, nil)
-	p := e.Register()
-	e.Cluster.SetLevel(state.Level9)
-	importText(e, fmt.Sprintf(customerLines["unknown hash"], "nobody"))
-	if level := e.Cluster.Level(); level != state.Level9 {
-		t.Errorf("a refused line has raised the level to %d", level)
-	}
-	e.Import(userLine(p.Name, "c@customer.example"))
-	wantRefused(t, e.Import(keyLine("one", "owner", p.Name)), "conflict", "owner")
-	if level := e.Cluster.Level(); level != state.Level10 {
-		t.Errorf("the level is %d", level)
-	}
-}

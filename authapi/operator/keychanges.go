@@ -28,7 +28,7 @@ const (
 var asOperator = state.Actor{Operator: true}
 
 // CreateKey creates a key in any organization, or in the default one if req names none. The result has the secret.
-// From level 8 on, the key's limit may be above the plan, as with [Service.SetKeyLimit].
+// The key's limit may be above the plan, as with [Service.SetKeyLimit].
 func (s *Service) CreateKey(ctx context.Context, by Operator, req KeyRequest) (Key, error) {
 	req.OrganizationID = cmp.Or(req.OrganizationID, state.DefaultOrgID)
 	now := s.clock()
@@ -36,7 +36,7 @@ func (s *Service) CreateKey(ctx context.Context, by Operator, req KeyRequest) (K
 		ID: web.NewID(web.IDKey, now), OrganizationID: req.OrganizationID, CreatedBy: state.ByOperator, Environment: credential.EnvLive,
 		CreatedAt: now.UnixMilli(),
 	}
-	if err := organization.FillKey(s.settings.Live(), s.state.Level(), now, &key, req.CreateKeyRequest); err != nil {
+	if err := organization.FillKey(s.settings.Live(), now, &key, req.CreateKeyRequest); err != nil {
 		return Key{}, err
 	}
 	if !web.PlainID(key.OrganizationID) {
@@ -89,10 +89,9 @@ func (s *Service) withOrganization(ctx context.Context, by Operator, id string) 
 		return ctx, err
 	}
 	now := s.clock()
-	ctx = cluster.After(ctx, state.CreateDefaultOrg{At: now.UnixMilli(), Audit: []state.AuditEvent{
+	return cluster.After(ctx, state.CreateDefaultOrg{At: now.UnixMilli(), Audit: []state.AuditEvent{
 		by.event(now, "organization.created", id, cluster.KindOrganization, id, "name", state.DefaultOrgName),
-	}})
-	return cluster.AtLevel(ctx, asOperator, s.state.Level(), state.LevelOf(state.TypeCreateDefaultOrg))
+	}}), nil
 }
 
 // SetKeyEnabled switches a key and its descendants off or on. The organization cannot enable a key that an operator has disabled.
@@ -146,9 +145,6 @@ func (s *Service) RotateKey(ctx context.Context, by Operator, name string, grace
 // proposeForKey proposes a command whose actor is an operator. It returns gone if the key or its organization has ended.
 func (s *Service) proposeForKey(ctx context.Context, note string, gone error, cmd state.Command) error {
 	if err := checkNote(note); err != nil {
-		return err
-	}
-	if err := organization.NeedLevel(cluster.LevelFor(ctx, s.state.Level())); err != nil {
 		return err
 	}
 	ctx, cancel := s.operatorContext(ctx)

@@ -19,7 +19,7 @@ func (s *Service) SetKeyLimit(ctx context.Context, by Operator, name string, lim
 		return Key{}, err
 	}
 	if limit != (organization.RateLimitBody{}) {
-		if err := web.InvalidFields(organization.CheckRateLimit(limit, s.state.Level())); err != nil {
+		if err := web.InvalidFields(organization.CheckRateLimit(limit)); err != nil {
 			return Key{}, err
 		}
 	}

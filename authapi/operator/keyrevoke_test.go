@@ -13,30 +13,17 @@ import (
 // A thief rotates the key just before each of the operator's commands.
 func TestOperator_RevokesAKeyThatIsRotatedMeanwhile(t *testing.T) {
 	t.Parallel()
-	for _, tt := range []struct {
-		level     uint64
-		rotations int
-		grace     time.Duration
-		revoked   bool
-	}{
-		{5, 10, 0, true},
-		{5, 10, time.Minute, true},
-		{4, 10, 0, true},
-		{3, 1, 0, true},
-		{3, 1, time.Minute, true},
-		{3, 10, 0, false},
-	} {
+	for _, grace := range []time.Duration{0, time.Minute} {
 		for _, all := range []bool{false, true} {
-			t.Run(fmt.Sprintf("%+v all=%t", tt, all), func(t *testing.T) {
+			t.Run(fmt.Sprintf("%v all=%t", grace, all), func(t *testing.T) {
 				e := apitest.StartAccounts(t, nil)
 				p := e.Register()
 				id := e.CreateKey(p.Token, p.Org, "events:read")["id"].(string)
-				e.Cluster.SetLevel(tt.level)
-				left := tt.rotations
+				left := 10
 				e.Cluster.SetOnPropose(func(state.Command) (bool, error) {
 					if left > 0 {
 						hash := sha256.Sum256([]byte{byte(left)})
-						e.Cluster.RotateLocked(id, hash[:], e.Clock.Now().Add(tt.grace).UnixMilli())
+						e.Cluster.RotateLocked(id, hash[:], e.Clock.Now().Add(grace).UnixMilli())
 						left--
 					}
 					return false, nil
@@ -48,10 +35,6 @@ func TestOperator_RevokesAKeyThatIsRotatedMeanwhile(t *testing.T) {
 					_, err = e.Server.RevokeKey(t.Context(), apitest.Operator, id, "")
 				}
 				e.Cluster.SetOnPropose(nil)
-				if !tt.revoked {
-					wantCode(t, err, "conflict")
-					return
-				}
 				if key, _ := e.Cluster.Key(id); err != nil || key.RevokedAt == 0 {
 					t.Errorf("revoked at %d, error %v", key.RevokedAt, err)
 				}

@@ -166,7 +166,7 @@ func (s *Service) FindKey(name string) (Key, error) {
 }
 
 // RevokeKey revokes a key and stops all keys that descend from it, as state.RevokeKeyAndSuspend says.
-// Below level 5, it revokes them all. A revoked key that would come back together with others, or from a backup, then stays revoked.
+// A revoked key that would come back together with others, or from a backup, then stays revoked.
 // note goes into the audit log and may be "".
 func (s *Service) RevokeKey(ctx context.Context, by Operator, name, note string) (Key, error) {
 	if err := checkNote(note); err != nil {
@@ -214,16 +214,14 @@ func (s *Service) revokeForOperator(ctx context.Context, by Operator, key *state
 	revoke := state.RevokeKey{KeyID: key.ID, Actor: state.Actor{Operator: true}, At: now.UnixMilli(), Audit: []state.AuditEvent{
 		by.event(now, "api_key.revoked", key.OrganizationID, cluster.KindKey, key.ID, noted(note, "name", key.Name)...),
 	}}
-	var cmd state.Command = revoke
-	switch level := s.state.Level(); {
+	var cmd state.Command
+	switch {
 	case kind.deleted:
 		cmd = state.RevokeDeletedKey{KeyID: key.ID, Audit: revoke.Audit}
-	case level >= state.Level8 && kind.amongAll:
+	case kind.amongAll:
 		cmd = state.RevokeKeyAmongAll{KeyID: key.ID, At: revoke.At, Audit: revoke.Audit, Run: kind.run}
-	case level >= state.KeyFamilyLevel:
+	default:
 		cmd = state.RevokeKeyAndSuspend(revoke)
-	case level < state.Level4:
-		return s.revokeByHash(ctx, key, revoke)
 	}
 	_, err := s.cluster.Propose(ctx, cmd)
 	if cluster.RefusedWith(err, state.CodeForbidden) {
@@ -232,7 +230,7 @@ func (s *Service) revokeForOperator(ctx context.Context, by Operator, key *state
 	return err
 }
 
-// revokeByHash revokes a key without an actor. An operator cannot be the actor below level 4, or in a deleted organization.
+// revokeByHash revokes a key without an actor. An operator cannot be the actor in a deleted organization.
 // If a rotation comes first, revokeByHash retries once.
 func (s *Service) revokeByHash(ctx context.Context, key *state.APIKey, revoke state.RevokeKey) error {
 	for range 2 {

@@ -54,7 +54,7 @@ type Session struct {
 func listForOperator[E, T any](s *Service, list, of string, query func(name string) string, read func(after string, limit int) ([]E, error),
 	key func(e *E) string, texts func(e *E) []string, show func(e *E) (T, error),
 ) (page Page[T], err error) {
-	cursors := web.NewCursors(s.state.Level(), "operators' "+list, of, append([]string{"search"}, organization.KeyFilterQuery...), query)
+	cursors := web.NewCursors("operators' "+list, of, append([]string{"search"}, organization.KeyFilterQuery...), query)
 	limit, after, err := cursors.Read(query)
 	if err != nil {
 		return page, err

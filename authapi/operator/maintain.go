@@ -152,9 +152,6 @@ func (s *Service) nextAlgorithm(newest string) (algorithm string, changed bool) 
 	if newest != credential.AlgHS256 || algorithm != credential.AlgES256 {
 		return algorithm, newest != algorithm
 	}
-	if s.state.Level() < state.Level3 {
-		algorithm = newest
-	}
 	return algorithm, false
 }
 
@@ -182,7 +179,7 @@ func (s *Service) rotateSigningKey(ctx context.Context, asked *Operator) (*state
 		return nil, nil
 	}
 	unused := len(keys) > 1 && newest.SignsFrom > now.UnixMilli()
-	if unused && s.state.Level() >= state.Level3 {
+	if unused {
 		verifying-- // the new key takes its place
 	}
 	switch {
@@ -231,9 +228,6 @@ func (s *Service) pruneState(ctx context.Context, now time.Time) (more bool, err
 
 // pruneEnded proposes a state.PruneEnded if one is due. The caller holds upkeep.mu.
 func (s *Service) pruneEnded(ctx context.Context, now time.Time) error {
-	if s.state.Level() < state.TenantLevel {
-		return nil
-	}
 	erasing, err := s.erasing() // that does not depend on age, so it does not wait for the clock
 	if err != nil {
 		return err

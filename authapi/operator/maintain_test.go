@@ -62,7 +62,6 @@ func TestMaintain_NewDefaultAlgorithm(t *testing.T) {
 	t.Parallel()
 	var sealer credential.Sealer
 	e := apitest.StartAccounts(t, func(cfg *authapi.Config) { sealer, cfg.PublicURL = cfg.Sealer, apitest.PublicURL })
-	e.Cluster.SetLevel(2)
 	hs, err := credential.GenerateSigningKey(sealer, "HS256", e.Clock.Now(), e.Clock.Now())
 	if err != nil {
 		t.Fatal(err)
@@ -91,18 +90,13 @@ func TestMaintain_NewDefaultAlgorithm(t *testing.T) {
 		t.Errorf("the new default rotates at once: %q", got)
 	}
 	rotate()
-	if got := algorithms(); !slices.Equal(got, []string{"HS256", "HS256"}) {
-		t.Errorf("beside nodes of an older version the keys are %q: those would rotate back", got)
-	}
-	e.Cluster.SetLevel(3)
-	rotate()
-	if got := algorithms(); !slices.Equal(got, []string{"HS256", "HS256", "ES256"}) {
+	if got := algorithms(); !slices.Equal(got, []string{"HS256", "ES256"}) {
 		t.Errorf("after a rotation the keys are %q", got)
 	}
 	for _, token := range []string{p.Token, e.Login(p)["token"].(string)} {
 		e.Want(e.Send("GET", "/api/v1/auth/me", token, nil), 200, "")
 	}
-	if keys := e.Do("GET", "/.well-known/jwks.json", "").Object(t)["keys"].([]any); len(keys) != 3 || keys[0].(object)["alg"] != "ES256" {
+	if keys := e.Do("GET", "/.well-known/jwks.json", "").Object(t)["keys"].([]any); len(keys) != 2 || keys[0].(object)["alg"] != "ES256" {
 		t.Errorf("public keys: %v", keys)
 	}
 	if m := e.Do("GET", "/.well-known/oauth-authorization-server", "").Object(t); apitest.Encode(m["access_token_signing_alg_values_supported"]) != `["ES256","HS256"]` {

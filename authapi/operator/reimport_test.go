@@ -10,7 +10,6 @@ import (
 	"sluice/authapi/account"
 	"sluice/authapi/apitest"
 	"sluice/authapi/operator"
-	"sluice/raftfsm/state"
 )
 
 const longAgo = "2020-01-02T03:04:05Z"
@@ -123,8 +122,6 @@ func TestImport_RefusesFieldsByName(t *testing.T) {
 			wantRefused(t, e.Import(with(c[0], object{field: value})), "invalid_line", field)
 		}
 	}
-	e.Cluster.SetLevel(state.RecoveryLevel - 1)
-	wantRefused(t, e.Import(with(key, object{"rate_limit": object{"limit": 5000, "window_seconds": 60}})), "invalid_line", "rate_limit")
 }
 
 func TestImport_CustomersKeysAreTheOperators(t *testing.T) {

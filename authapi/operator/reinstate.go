@@ -73,12 +73,6 @@ func (rs *Repairs) ReinstateKey(ctx context.Context, by Operator, name, note str
 	if err != nil {
 		return Key{}, operatorError(err)
 	}
-	if r.state.Level() < state.Level8 { // no revocation has a record yet, so raising the level would not help
-		if key.RevokedAt == 0 {
-			return Key{}, errStaysRevoked(state.CauseNone)
-		}
-		return Key{}, errStaysRevoked(state.CauseAge)
-	}
 	rows, err := r.reinstate(ctx, key.OrganizationID, state.ReinstateKeys{KeyIDs: []string{key.ID}})
 	if err != nil {
 		return Key{}, err

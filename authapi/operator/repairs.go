@@ -39,10 +39,7 @@ func (r repair) propose(ctx context.Context, cmd state.Command) error {
 	}
 	ctx, cancel := r.operatorContext(ctx)
 	defer cancel()
-	ctx, err := cluster.AtLevel(ctx, asOperator, r.state.Level(), max(state.Level7, state.LevelOf(cmd.CommandType())))
-	if err == nil {
-		_, err = r.cluster.Propose(ctx, cmd)
-	}
+	_, err := r.cluster.Propose(ctx, cmd)
 	return operatorError(err)
 }
 
@@ -128,7 +125,7 @@ func (rs *Repairs) UpdateKeyIf(ctx context.Context, by Operator, name, tag strin
 	if err != nil {
 		return Key{}, operatorError(err)
 	}
-	cmd, detail, err := organization.KeyUpdate(r.settings.Live(), r.state.Level(), r.clock(), key, req)
+	cmd, detail, err := organization.KeyUpdate(r.settings.Live(), r.clock(), key, req)
 	if err != nil {
 		return Key{}, err
 	}

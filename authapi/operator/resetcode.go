@@ -34,8 +34,6 @@ func (s *Service) IssueResetCode(ctx context.Context, by Operator, name string) 
 		return ResetCode{}, web.NewProblem(http.StatusConflict, "conflict", "the user is disabled; enable it first")
 	case user.Email == "":
 		return ResetCode{}, web.NewProblem(http.StatusConflict, "conflict", "the account has no e-mail address; set a one-time password instead")
-	case s.state.Level() < state.Level3:
-		return ResetCode{}, web.NewProblem(http.StatusConflict, "conflict", "reset codes do not work until every node has the new version; set a one-time password instead")
 	}
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()

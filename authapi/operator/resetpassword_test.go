@@ -37,23 +37,18 @@ func TestResetPassword_ChainsOfLargeKeys(t *testing.T) {
 	for i := range scopes {
 		scopes[i] = fmt.Sprintf("events:%s%03d", strings.Repeat("a", 90), i)
 	}
-	for _, level := range []uint64{state.RecoveryLevel, state.Level} {
-		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
-			e := apitest.StartAccounts(t, nil)
-			e.Cluster.SetLevel(level)
-			p := e.Register()
-			for chain := range 40 {
-				maker := p.ID
-				for depth := range 7 {
-					// The last keys sort first, so that one command gets them all.
-					key := state.APIKey{ID: fmt.Sprintf("key_%d%025d", 9-depth, chain), OrganizationID: p.Org, CreatedBy: maker, Scopes: scopes}
-					key.Hash, maker = []byte(key.ID), key.ID
-					e.Cluster.PutKey(key)
-				}
-			}
-			wantAllRevoked(t, e, p)
-		})
+	e := apitest.StartAccounts(t, nil)
+	p := e.Register()
+	for chain := range 40 {
+		maker := p.ID
+		for depth := range 7 {
+			// The last keys sort first, so that one command gets them all.
+			key := state.APIKey{ID: fmt.Sprintf("key_%d%025d", 9-depth, chain), OrganizationID: p.Org, CreatedBy: maker, Scopes: scopes}
+			key.Hash, maker = []byte(key.ID), key.ID
+			e.Cluster.PutKey(key)
+		}
 	}
+	wantAllRevoked(t, e, p)
 }
 
 func TestResetPassword_EachStepHasItsOwnDeadline_Long(t *testing.T) {

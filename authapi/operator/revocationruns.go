@@ -38,11 +38,8 @@ func (run revocationRun) stored() int64 {
 	return 0
 }
 
-// startRun records a run, and returns its start. It returns 0 below level 9, and for a default organization that is not stored yet.
+// startRun records a run, and returns its start. It returns 0 for a default organization that is not stored yet.
 func (s *Service) startRun(ctx context.Context, organizationID string) (int64, error) {
-	if s.state.Level() < state.Level9 {
-		return 0, nil
-	}
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
 	result, err := s.cluster.Propose(ctx, state.StartRevocationRun{OrganizationID: organizationID})

@@ -65,11 +65,8 @@ func (s *Sellers) SetOverrides(ctx context.Context, by Operator, id string, list
 
 func (s *Sellers) setTerms(ctx context.Context, by Operator, note string, cmd state.SetOrgTerms, detail ...string) (Organization, error) {
 	return inOrganization(ctx, s, cmd.OrganizationID, note, func(ctx context.Context, org *state.Organization) (Organization, error) {
-		ctx, err := s.owners.Writable(ctx, asOperator)
+		ctx, err := s.service.withOrganization(ctx, by, org.ID)
 		if err != nil {
-			return Organization{}, err
-		}
-		if ctx, err = s.service.withOrganization(ctx, by, org.ID); err != nil {
 			return Organization{}, err
 		}
 		cmd.Audit = []state.AuditEvent{s.caller(by, note).Event("organization.updated", org.ID, cluster.KindOrganization, org.ID, detail...)}
@@ -84,7 +81,7 @@ func (s *Sellers) setTerms(ctx context.Context, by Operator, note string, cmd st
 // ListOwners lists an organization's owners by id. query has the parameters in owner.ListQuery.
 func (s *Sellers) ListOwners(ctx context.Context, organizationID string, query func(string) string) (Page[owner.Summary], error) {
 	return inOrganization(ctx, s, organizationID, "", func(_ context.Context, org *state.Organization) (Page[owner.Summary], error) {
-		cursors := web.NewCursors(s.owners.State.Level(), "operators' owners", org.ID, owner.ListQuery, query)
+		cursors := web.NewCursors("operators' owners", org.ID, owner.ListQuery, query)
 		limit, after, err := cursors.Read(query)
 		if err != nil {
 			return Page[owner.Summary]{}, err

@@ -290,7 +290,7 @@ func (s *Service) ResetLimitsBy(ctx context.Context, by Operator, subject policy
 		var names []string
 		for _, b := range buckets {
 			c := b.Charge()
-			cmd.Buckets = append(cmd.Buckets, policy.ResetTarget(b.Policy, &c, s.state.Level()))
+			cmd.Buckets = append(cmd.Buckets, policy.ResetTarget(b.Policy, &c))
 			if !slices.Contains(names, b.Policy) {
 				names = append(names, b.Policy)
 			}

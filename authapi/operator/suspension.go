@@ -80,10 +80,6 @@ func (s *Sellers) EnableOrganization(ctx context.Context, by Operator, id, note 
 
 // setDisabled returns the organization after the change.
 func (s *Service) setDisabled(ctx context.Context, by Operator, id string, disabled bool, note string) (*state.Organization, error) {
-	ctx, err := cluster.AtLevel(ctx, asOperator, s.state.Level(), state.Level13)
-	if err != nil {
-		return nil, err
-	}
 	name := "organization.enabled"
 	if disabled {
 		name = "organization.disabled"

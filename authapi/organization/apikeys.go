@@ -147,9 +147,8 @@ func (s *Service) handleCreateKey(c *edge.Call) error {
 
 // newKeyBody returns a key that is about to be created as it will be shown. The answer is needed beforehand, because the command stores it.
 func (s *Service) newKeyBody(c *edge.Call, key state.APIKey) (*KeyBody, error) {
-	level := s.state.Level()
-	key.RateCapped = level >= state.Level3
-	if c.Principal.Owner != "" && level >= state.KeyFamilyLevel {
+	key.RateCapped = true
+	if c.Principal.Owner != "" {
 		maker, err := s.state.Key(c.Principal.KeyID)
 		if err != nil {
 			return nil, err
@@ -187,7 +186,7 @@ func (s *Service) newKey(c *edge.Call, req CreateKeyRequest) (state.APIKey, erro
 	if bounds.Owner != "" {
 		key.Owner, key.Metadata, key.RateLimit, key.RateWindow = bounds.Owner, bounds.Metadata, bounds.RateLimit, bounds.RateWindow
 	}
-	if err := FillKey(c.Settings, c.Level(), c.Now, &key, req); err != nil {
+	if err := FillKey(c.Settings, c.Now, &key, req); err != nil {
 		return key, err
 	}
 	if err := refuseInherited(c, &req.KeyFields, &key); err != nil {
@@ -205,14 +204,11 @@ func (s *Service) newKey(c *edge.Call, req CreateKeyRequest) (state.APIKey, erro
 	if err := s.checkEnvironment(c, &key); err != nil {
 		return key, err
 	}
-	if err := s.mayMakeKeys(c); err != nil {
-		return key, err
-	}
-	return key, NeedLevelFor(&key, s.state.Level())
+	return key, s.mayMakeKeys(c)
 }
 
 // FillKey copies a request's fields into key. It returns all mistakes at once.
-func FillKey(set *policy.Set, level uint64, now time.Time, key *state.APIKey, req CreateKeyRequest) error {
+func FillKey(set *policy.Set, now time.Time, key *state.APIKey, req CreateKeyRequest) error {
 	wrong := req.Fill(key)
 	add := func(field, detail string) {
 		if detail != "" {
@@ -238,7 +234,7 @@ func FillKey(set *policy.Set, level uint64, now time.Time, key *state.APIKey, re
 	}
 	if req.RateLimit != nil {
 		key.RateLimit, key.RateWindow = req.RateLimit.Limit, req.RateLimit.RateWindow()
-		wrong = append(wrong, CheckRateLimit(*req.RateLimit, level)...)
+		wrong = append(wrong, CheckRateLimit(*req.RateLimit)...)
 	}
 	return web.InvalidFields(wrong)
 }
@@ -375,7 +371,7 @@ func (s *Service) handleUpdateKey(c *edge.Call) error {
 	if err := c.Decode(&req); err != nil {
 		return err
 	}
-	cmd, detail, err := KeyUpdate(c.Settings, c.Level(), c.Now, key, req)
+	cmd, detail, err := KeyUpdate(c.Settings, c.Now, key, req)
 	if err != nil {
 		return err
 	}
@@ -391,13 +387,7 @@ func (s *Service) handleUpdateKey(c *edge.Call) error {
 	if cmd.Audit == nil && cmd.IfMatch == nil { // nothing to change or to decide
 		return s.writeKey(c, key, nil)
 	}
-	if (cmd.IfMatch != nil || cmd.MetadataPatch != nil) && s.state.Level() < state.Level5 {
-		return conflict("If-Match and metadata_patch work ten minutes after all nodes run this version; the cluster is being upgraded")
-	}
 	if err := s.permitUpdate(c, key, &cmd); err != nil {
-		return err
-	}
-	if err := req.NeedLevel(s.state.Level()); err != nil {
 		return err
 	}
 	descendants := ReadDescendants(s.state, key, c.Now)
@@ -448,7 +438,7 @@ func (s *Service) permitUpdate(c *edge.Call, key *state.APIKey, cmd *state.Updat
 
 // KeyUpdate returns the command for a request without its actor and event, and the event's details. It returns all mistakes at once.
 // If the request changes nothing, the details are nil.
-func KeyUpdate(set *policy.Set, level uint64, now time.Time, key *state.APIKey, req UpdateKeyRequest) (state.UpdateKey, []string, error) {
+func KeyUpdate(set *policy.Set, now time.Time, key *state.APIKey, req UpdateKeyRequest) (state.UpdateKey, []string, error) {
 	cmd := state.UpdateKey{KeyID: key.ID}
 	var wrong []web.FieldError
 	var changed []string
@@ -503,7 +493,7 @@ func KeyUpdate(set *policy.Set, level uint64, now time.Time, key *state.APIKey, 
 				add("rate_limit", "must be null or an object with limit and either window_seconds or window")
 			} else {
 				cmd.RateLimit, cmd.RateWindow = limit.Limit, limit.RateWindow()
-				wrong = append(wrong, CheckRateLimit(limit, level)...)
+				wrong = append(wrong, CheckRateLimit(limit)...)
 			}
 		}
 	}
@@ -543,13 +533,11 @@ func (s *Service) handleDeleteKey(c *edge.Call) error {
 	switch {
 	case keep == "true" && c.Principal.Method != credential.MethodJWT:
 		return errBeyond("only a signed-in user can keep the keys that a revoked key created")
-	case keep == "true" && s.state.Level() < state.Level3, keep == "true" && deleted && s.state.Level() < state.Level9:
-		return conflict("the cluster is being upgraded; try again when all nodes run this version")
 	case deleted:
 		cmd = state.RevokeDeletedKey{KeyID: key.ID, Audit: revoke.Audit, KeepChildren: keep == "true"}
 	case keep == "true":
 		cmd = state.RevokeKeyAlone(revoke)
-	case keep == "" && key.Owner == "" && s.state.Level() >= state.KeyFamilyLevel:
+	case keep == "" && key.Owner == "":
 		cmd = state.RevokeKeyAndSuspend(revoke)
 	}
 	ctx, cancel := c.Context()

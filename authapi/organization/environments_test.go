@@ -251,9 +251,6 @@ func TestEnvironment_Usage(t *testing.T) {
 	if top := e.Get("/top").Body; !strings.Contains(top, testID) || strings.Contains(top, liveID) || strings.Contains(top, e.Ada.ID) {
 		t.Errorf("a test key sees the busiest: %s", top)
 	}
-	e.Cluster.SetLevel(4)
-	e.WantCSV(past+"by=key", testID+",2,0,0,2,0,0")
-	e.Want(e.Get("/top"), 409, "conflict")
 }
 
 func TestEnvironment_Policies(t *testing.T) {

@@ -32,9 +32,6 @@ type InvitationBody struct {
 
 // inviteUser finishes handleAddMember if users must agree to a membership.
 func (s *Service) inviteUser(c *edge.Call, once *idempotency.Once, user *state.User, organizationID, role string) error {
-	if s.state.Level() < state.Level3 {
-		return web.NewProblem(http.StatusConflict, "conflict", "users cannot be invited until every node has the new version; try again after the upgrade")
-	}
 	res, answer, err := s.invite(c, once, state.Invitation{OrganizationID: organizationID, UserID: user.ID, Role: role}, user.Username, nil)
 	if err != nil {
 		return err

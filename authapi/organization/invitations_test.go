@@ -90,8 +90,6 @@ func TestInvitations_Permissions(t *testing.T) {
 	e.Want(invite(e, admin, org, p, "admin"), 201, "")
 	e.Want(e.Send("DELETE", apitest.OrganizationsPath+org+"/members/"+admin.ID, owner.Token, nil), 204, "")
 	e.Want(e.Send("POST", ownInvitations+"/"+org+"/accept", p.Token, nil), 409, "conflict")
-	e.Cluster.SetLevel(2)
-	e.Want(invite(e, owner, org, p, "viewer"), 409, "conflict")
 }
 
 func TestInvitations_EndWithTheSendersSecret(t *testing.T) {

@@ -153,18 +153,15 @@ func TestMembers_ShowTheInvitedAddressToManagers(t *testing.T) {
 	}
 }
 
-func TestMembers_ImportTheInvitedAddressFromLevel11(t *testing.T) {
+func TestMembers_ImportTheInvitedAddress(t *testing.T) {
 	t.Parallel()
-	for level, want := range map[uint64]any{state.Level10: nil, state.Level11: "jo@example.com"} {
-		e := apitest.StartAccounts(t, nil)
-		e.Cluster.SetLevel(level)
-		owner, guest := e.Register(), e.Register()
-		importRows(e, state.BackupRow{Member: &state.Membership{OrganizationID: owner.Org, UserID: guest.ID, Role: "member", InvitedEmail: "jo@example.com"}})
-		wantColumn(e, apitest.OrganizationsPath+owner.Org+"/members", owner.Token, "user_id", "invited_email", object{owner.ID: nil, guest.ID: want})
-		report := e.Import(object{"type": "member", "invited_email": "jo@example.com"})
-		if report.LeftOut != 1 {
-			t.Errorf("the report of an export's line is %+v, want it left out like every member", report)
-		}
+	e := apitest.StartAccounts(t, nil)
+	owner, guest := e.Register(), e.Register()
+	importRows(e, state.BackupRow{Member: &state.Membership{OrganizationID: owner.Org, UserID: guest.ID, Role: "member", InvitedEmail: "jo@example.com"}})
+	wantColumn(e, apitest.OrganizationsPath+owner.Org+"/members", owner.Token, "user_id", "invited_email", object{owner.ID: nil, guest.ID: "jo@example.com"})
+	report := e.Import(object{"type": "member", "invited_email": "jo@example.com"})
+	if report.LeftOut != 1 {
+		t.Errorf("the report of an export's line is %+v, want it left out like every member", report)
 	}
 }
 

@@ -20,9 +20,6 @@ import (
 
 // inviteAddress finishes handleAddMember for a normalized address.
 func (s *Service) inviteAddress(c *edge.Call, once *idempotency.Once, org *state.Organization, email, role string) error {
-	if s.state.Level() < state.Level10 {
-		return web.Invalid("email", "cannot be used until every node has the new version; send username instead")
-	}
 	sender, refund, err := s.admitSender(c)
 	if err != nil {
 		return err
@@ -145,7 +142,7 @@ func (s *Service) nameInMail(org *state.Organization) string {
 // everybody from inviting that person.
 func (s *Service) reserveInvitation(c *edge.Call, sender *state.User, org *state.Organization, email, role string) *mailing.Reserved {
 	post := s.cfg.Mail
-	if !post.InForce() {
+	if !post.Configured() {
 		return nil
 	}
 	begin := post.New

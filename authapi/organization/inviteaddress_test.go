@@ -151,8 +151,6 @@ func TestInviteAddress_BesideInvitationsByName(t *testing.T) {
 		body["role"] = "member"
 		e.Want(e.Send("POST", apitest.OrganizationsPath+byName+"/members", owner.Token, body), 422, "invalid_input")
 	}
-	e.Cluster.SetLevel(state.Level9)
-	e.Want(inviteAddress(e, owner.Token, byName, p.Email), 422, "invalid_input")
 }
 
 func TestInviteAddress_AnAccountAndItsKeysSendFiftyADay(t *testing.T) {

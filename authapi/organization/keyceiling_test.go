@@ -143,11 +143,11 @@ func TestKeyCeiling_Imported(t *testing.T) {
 func TestKeyCeiling_OldKeysKeepTheirLimit(t *testing.T) {
 	t.Parallel()
 	e, p := newCeilings(t, "free", policy.KeyCeiling{})
-	e.Cluster.SetLevel(2)
+	e.Cluster.SetLevel(2) // the rules of that level cap no key
 	limitedKey(e, p.Token, 2, 60)
 	id, key := limitedKey(e, p.Token, 9, 60)
 	daily, _ := limitedKey(e, p.Token, 100, 86_400)
-	e.Cluster.SetLevel(3)
+	e.Cluster.SetLevel(state.Level)
 	limitedKey(e, p.Token, 9, 1)
 	patchLimit(e, p, id, 9, 60)
 	wantPass(e, "from level 2", key, 9)
@@ -186,9 +186,6 @@ func TestCalendar_KeyLimit(t *testing.T) {
 	if got := e.Send("PATCH", "/api/v1/api-keys/"+id, p.Token, patch).Object(t)["rate_limit"]; fmt.Sprint(got) != fmt.Sprint(limit) {
 		t.Fatalf("got %v, want %v", got, limit)
 	}
-	e.Cluster.SetLevel(3)
-	e.Want(e.Send("PATCH", "/api/v1/api-keys/"+id, p.Token, patch), 422, "invalid_input")
-	e.Cluster.SetLevel(4)
 	for i, days := range []int{31, 29, 31, 30} {
 		e.Clock.Advance(time.Date(2040, time.Month(1+i), 4, 15, 0, 0, 0, time.UTC).Sub(e.Clock.Now()))
 		wantPass(e, "a new month", key, 2)

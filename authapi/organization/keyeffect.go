@@ -130,7 +130,7 @@ func (s *Service) checkEffect(c *edge.Call, key *state.APIKey, cmd *state.Update
 		return err
 	}
 	after := *key
-	after.ChangeLimit(cmd.RateLimit, cmd.RateWindow, s.state.Level() >= state.Level3)
+	after.ChangeLimit(cmd.RateLimit, cmd.RateWindow, true)
 	if !key.RateCapped && after.RateCapped && c.Settings.AbovePlan(key, a) {
 		if first := EffectiveLimits(c.Settings, &after, a)[0]; first.Source == SourcePlan || first.Source == SourceDefault {
 			return errBeyond(fmt.Sprintf("only an operator can raise this limit: the key has %v, and after this change it would get %v; "+

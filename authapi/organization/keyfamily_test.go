@@ -6,7 +6,6 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/cluster"
 )
 
 // Whatever ends a key ends the keys that go back to it: whoever found it may have made others.
@@ -104,18 +103,3 @@ func TestNarrowedKey_NarrowsTheKeysThatItMade(t *testing.T) {
 		t.Errorf("after a user gave the scope back: %d", got)
 	}
 }
-
-// A cluster that is being upgraded ends no keys that a revoked key made, and cannot be told to keep them.
-func TestRevokedKey_WhileUpgrading(t *testing.T) {
-	t.Parallel()
-	e := apitest.StartAccounts(t, func(cfg *authapi.Config) { cfg.State = oldLevel{cfg.State} })
-	p := e.Register()
-	f := e.Family(p)
-	e.Want(e.Send("DELETE", "/api/v1/api-keys/"+f.Key["id"].(string)+"?keep_children=true", p.Token, nil), 409, "conflict")
-	e.WantKeys("after a refusal", 200, f.Key)
-}
-
-// oldLevel is the state of a cluster with a member of the version before.
-type oldLevel struct{ cluster.State }
-
-func (oldLevel) Level() uint64 { return 2 }

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"reflect"
 	"slices"
 	"strconv"
@@ -41,7 +40,6 @@ type KeyFields struct {
 // value: see [state.KeyBounds].
 type keyField struct {
 	name  string // in requests, error messages and audit events
-	level uint64 // the cluster's level from which every node knows the field
 	audit bool   // audit events show the value
 	sent  json.RawMessage
 	value keyValue
@@ -51,10 +49,10 @@ type keyField struct {
 func keyFields(req *KeyFields, cmd *state.UpdateKey, key *state.APIKey) []keyField {
 	req, cmd, key = cmp.Or(req, new(KeyFields)), cmp.Or(cmd, new(state.UpdateKey)), cmp.Or(key, new(state.APIKey))
 	return []keyField{
-		{"owner", state.Level4, true, req.Owner, newText(readOwner, &cmd.Owner, &key.Owner)},
-		{"metadata", state.Level4, false, req.Metadata, newText(ReadMetadata, &cmd.Metadata, &key.Metadata)}, // may be personal data
-		{"enabled", state.Level4, true, req.Enabled, enabledValue{&cmd.Enabled, &key.DisabledBy}},
-		{"allowed_networks", state.Level4, true, req.AllowedNetworks, newText(readNetworks, &cmd.Networks, &key.Networks)},
+		{"owner", true, req.Owner, newText(readOwner, &cmd.Owner, &key.Owner)},
+		{"metadata", false, req.Metadata, newText(ReadMetadata, &cmd.Metadata, &key.Metadata)}, // may be personal data
+		{"enabled", true, req.Enabled, enabledValue{&cmd.Enabled, &key.DisabledBy}},
+		{"allowed_networks", true, req.AllowedNetworks, newText(readNetworks, &cmd.Networks, &key.Networks)},
 	}
 }
 
@@ -182,54 +180,12 @@ func CreatedDetail(k *state.APIKey) []string {
 	return detail
 }
 
-// NeedLevel returns a 409 if some node of a cluster at this level may not know a field that is present.
-func (f *KeyFields) NeedLevel(level uint64) error {
-	if slices.ContainsFunc(keyFields(f, nil, nil), func(row keyField) bool { return row.sent != nil && row.level > level }) {
-		return errUpgrading()
-	}
-	return nil
-}
-
-// NeedLevelFor returns a 409 if a new key uses a field that some node of a cluster at this level may not know.
-func NeedLevelFor(key *state.APIKey, level uint64) error {
-	if slices.ContainsFunc(keyFields(nil, nil, key), func(row keyField) bool { return row.value.keyText() != "" && row.level > level }) {
-		return errUpgrading()
-	}
-	return nil
-}
-
 // KeyFieldNames returns the names that KeyFields have in requests.
 func KeyFieldNames() (names []string) {
 	for _, row := range keyFields(nil, nil, nil) {
 		names = append(names, row.name)
 	}
 	return names
-}
-
-// KeyFieldsAbove returns the names of the fields that some node of a cluster at this level may not know, as in "a, b and c".
-func KeyFieldsAbove(level uint64) string {
-	var names []string
-	for _, row := range keyFields(nil, nil, nil) {
-		if row.level > level {
-			names = append(names, row.name)
-		}
-	}
-	if last := len(names) - 1; last > 0 {
-		return strings.Join(names[:last], ", ") + " and " + names[last]
-	}
-	return strings.Join(names, "")
-}
-
-// NeedLevel returns a 409 if some node of a cluster at this level may not know organizations' metadata or operators as actors.
-func NeedLevel(level uint64) error {
-	if level < state.Level4 {
-		return errUpgrading()
-	}
-	return nil
-}
-
-func errUpgrading() error {
-	return web.NewProblem(http.StatusConflict, "conflict", "the cluster is being upgraded; try again ten minutes after all nodes run this version")
 }
 
 func readOwner(raw json.RawMessage) (owner, wrong string) {

@@ -3,7 +3,6 @@ package organization_test
 import (
 	"bytes"
 	"fmt"
-	"maps"
 	"net/netip"
 	"strings"
 	"testing"
@@ -11,7 +10,6 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/cluster"
-	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 	"sluice/authapi/operator"
 	"sluice/authapi/policy"
@@ -304,38 +302,4 @@ func TestKeyFields_Organizations(t *testing.T) {
 		t.Fatal(err)
 	}
 	e.Want(e.Send("POST", path, apitest.SecretOf(key), body), 404, "not_found")
-}
-
-// Nodes of the previous version would stop at a log entry with the new fields, and would refuse keys with another prefix.
-func TestKeyFields_WhileUpgrading(t *testing.T) {
-	t.Parallel()
-	e := apitest.StartAccounts(t, func(c *authapi.Config) { c.Auth.KeyPrefix = "acme" })
-	p := e.Register()
-	e.Cluster.SetLevel(3)
-	old := e.KeyWith(p.Token, p.Org, nil)
-	for _, f := range []object{{"owner": "a"}, {"metadata": object{"a": "b"}}, {"enabled": false}, {"allowed_networks": []string{"::1"}}} {
-		e.Want(e.PostKey(p.Token, p.Org, f), 409, "conflict")
-		e.Want(e.Send("PATCH", apitest.PathOf(old), p.Token, f), 409, "conflict")
-		maps.Copy(f, object{"type": "api_key", "name": "k", "organization_id": p.Org, "scopes": []string{"*"}, "sha256": strings.Repeat("a", 64)})
-		if report := e.Import(f); !strings.Contains(apitest.Encode(report), "until all nodes") {
-			t.Errorf("import: %+v", report)
-		}
-	}
-	e.Want(e.Send("POST", "/api/v1/organizations", apitest.SecretOf(old), object{"name": "n", "owner_id": p.ID}), 409, "conflict")
-	e.Want(e.Send("POST", "/api/v1/organizations", p.Token, object{"name": "n", "metadata": object{"a": "b"}}), 409, "conflict")
-	e.Want(e.Send("PATCH", "/api/v1/organizations/"+p.Org, p.Token, object{"metadata": nil}), 409, "conflict")
-	if _, err := e.Server.RotateKey(t.Context(), operator.Operator{}, old["id"].(string), 0, ""); err == nil {
-		t.Error("an operator rotated a key")
-	}
-
-	e.Cluster.SetLevel(4)
-	key := e.KeyWith(p.Token, p.Org, nil)
-	secret := apitest.SecretOf(key)
-	if !strings.HasPrefix(apitest.SecretOf(old), "sk_live_") || !strings.HasPrefix(secret, "acme_live_") || key["prefix"] != secret[:14] || !credential.KeyForm([]byte(secret)) {
-		t.Errorf("keys %v and %v", old, key)
-	}
-	e.WantKeys("both prefixes", 200, old, key)
-	apitest.WantFields(t, e.VerifyBearer(secret[:40]).Object(t), object{"detail": "the API key is mistyped"})
-	renamed := apitest.Start(t, func(c *authapi.Config) { c.State, c.Auth.KeyPrefix = e.Cluster, "globex" })
-	renamed.WantKeys("after the next change of the prefix", 200, old, key)
 }

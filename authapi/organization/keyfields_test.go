@@ -66,14 +66,6 @@ func TestKeyFields_LevelAndAudit(t *testing.T) {
 		if !slices.Equal(created, want) || !slices.Equal(updated, want) {
 			t.Errorf("%s: got the details %q and %q, want %q", body, created, updated, want)
 		}
-		for level, refused := range map[uint64]bool{3: true, 4: false} {
-			if create, update := organization.NeedLevelFor(&key, level), req.NeedLevel(level); (create != nil) != refused || (update != nil) != refused {
-				t.Errorf("%s at level %d: got %v and %v, want refused = %t", body, level, create, update, refused)
-			}
-		}
-	}
-	if got, want := organization.KeyFieldsAbove(3), "owner, metadata, enabled and allowed_networks"; got != want {
-		t.Errorf("above level 3: got %q, want %q", got, want)
 	}
 }
 

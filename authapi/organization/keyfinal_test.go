@@ -234,8 +234,7 @@ func (h *revocationHistory) check() {
 func TestRevocation_IsFinalUnlessUndone(t *testing.T) {
 	t.Parallel()
 	for seed := range 2 * *revocationSeeds {
-		level := state.Level8 + seed%2
-		t.Run(fmt.Sprint("level ", level, " seed ", seed), func(t *testing.T) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
 			h := &revocationHistory{API: apitest.StartAccounts(t, nil), rand: rand.New(rand.NewPCG(seed, 0))}
 			h.admin = h.Register()
@@ -243,7 +242,6 @@ func TestRevocation_IsFinalUnlessUndone(t *testing.T) {
 			if h.org, err = h.Cluster.Organization(h.Team(h.admin)); err != nil {
 				t.Fatal(err)
 			}
-			h.Cluster.SetLevel(level)
 			moves := map[string]func(*modelKey){
 				"create": h.create, "revoke": h.revoke, "leak": h.leak, "revokeAll": h.revokeAll, "reinstate": h.reinstate,
 				"reinstateRun": h.reinstateRun, "restore": h.restore, "deleteOwner": h.deleteOwner, "importOwner": h.importOwner,
@@ -261,26 +259,22 @@ func TestRevocation_IsFinalUnlessUndone(t *testing.T) {
 				moves[move](h.keys[key])
 				h.check()
 			}
-			if got := h.Cluster.Level(); got != level {
-				t.Errorf("the level has risen to %d", got)
-			}
 		})
 	}
 }
 
-// The keys of a run are revoked at different times, and the level rises between the runs.
+// The keys of a run are revoked at different times. The first two runs are as 0.8.0 has left them, without a record.
 func TestReinstateAll_TellsRunsApart(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, nil)
 	p := e.Register()
-	e.Cluster.SetOnPropose(func(state.Command) (bool, error) {
-		e.Clock.Advance(time.Millisecond)
-		return false, nil
-	})
 	var printed []string
 	var keys [][]object
-	for _, level := range []uint64{state.Level8, state.Level8, state.Level9, state.Level9} {
-		e.Cluster.SetLevel(level)
+	e.Cluster.SetOnPropose(func(cmd state.Command) (bool, error) {
+		e.Clock.Advance(time.Millisecond)
+		return cmd.CommandType() == state.TypeStartRevocationRun && len(printed) < 2, nil
+	})
+	for range 4 {
 		keys = append(keys, []object{e.KeyWith(p.Token, p.Org, nil), e.KeyWith(p.Token, p.Org, nil)})
 		done, err := e.Server.RevokeKeys(t.Context(), apitest.Operator, p.Org, "leak")
 		if err != nil {

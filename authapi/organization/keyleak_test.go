@@ -48,16 +48,13 @@ func TestLeak_AThiefCannotRotateAway(t *testing.T) {
 
 func TestLeak_ARepetitionIsAudited(t *testing.T) {
 	t.Parallel()
-	for _, level := range []uint64{state.RecoveryLevel - 1, state.RecoveryLevel} {
-		e := apitest.StartAccounts(t, nil)
-		p := e.Register()
-		e.Cluster.SetLevel(level)
-		for range 2 {
-			e.Want(e.Send("POST", apitest.KeyListPath, p.Token, object{"name": "k", "organization_id": p.Org}, "Idempotency-Key", "a"), 201, "")
-		}
-		if events := e.Events(p.Token, "?event=api_key.shown"); len(events) != 1 {
-			t.Errorf("level %d: %v", level, events)
-		}
+	e := apitest.StartAccounts(t, nil)
+	p := e.Register()
+	for range 2 {
+		e.Want(e.Send("POST", apitest.KeyListPath, p.Token, object{"name": "k", "organization_id": p.Org}, "Idempotency-Key", "a"), 201, "")
+	}
+	if events := e.Events(p.Token, "?event=api_key.shown"); len(events) != 1 {
+		t.Errorf("got the events %v, want one", events)
 	}
 }
 

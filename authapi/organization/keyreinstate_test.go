@@ -415,25 +415,6 @@ func TestReinstate_KeepsInheritedMetadata(t *testing.T) {
 	apitest.WantFields(t, e.Send("GET", apitest.PathOf(heir), p.Token, nil).Object(t), metadata)
 }
 
-func TestReinstate_NotWhatWasRevokedBelowLevel8(t *testing.T) {
-	t.Parallel()
-	e := apitest.StartAccounts(t, nil)
-	p := e.Register()
-	key := e.KeyWith(p.Token, p.Org, nil)
-	e.KeyWith(p.Token, p.Org, nil)
-	e.Cluster.SetLevel(state.Level7)
-	if revokeOne(e, key).Undoable || revokeAll(e, p.Org) != "" {
-		t.Error("a revocation at level 7 is called undoable")
-	}
-	wantFinal(e, key, "level 8")
-	if done := reinstateAll(e, p.Org, longAgo); done.Reinstated != 0 {
-		t.Errorf("%d keys are reinstated, want none", done.Reinstated)
-	}
-	if level := e.Cluster.Level(); level != state.Level7 {
-		t.Errorf("the calls have raised the level to %d", level)
-	}
-}
-
 // However keys are revoked and reinstated, the organization counts those that work. In the end, each key has its descendants again.
 func TestReinstate_KeepsTheCounts(t *testing.T) {
 	t.Parallel()

@@ -27,9 +27,6 @@ func (s *Service) noteRepetition(c *edge.Call, once *idempotency.Once, res state
 	}
 	events := []state.AuditEvent{c.Event("api_key.shown", org, cluster.KindKey, key.ID)}
 	var cmd state.Command = state.RepeatSecret{KeyID: key.ID, Actor: actor, Audit: events}
-	if s.state.Level() < state.RecoveryLevel {
-		cmd = state.AppendAudit{Events: events}
-	}
 	ctx, cancel := c.Context()
 	defer cancel()
 	if _, err := s.cluster.Propose(ctx, cmd); !cluster.RefusedWith(err, state.CodeNotFound) { // a revoked key's secret opens nothing

@@ -105,23 +105,14 @@ func TestRevokedKey_OnlyDisablesCustomersKeys(t *testing.T) {
 func TestRevokedKey_RevokesCustomersKeys(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		level uint64
 		owner any
 		query string
-	}{"when asked": {5, nil, "?keep_children=false"}, "if it is a customer's": {5, "a", ""}, "while upgrading": {4, nil, ""}} {
+	}{"when asked": {nil, "?keep_children=false"}, "if it is a customer's": {"a", ""}} {
 		e := apitest.StartAccounts(t, nil)
 		p := e.Register()
-		e.Cluster.SetLevel(c.level)
 		maker := e.KeyWith(p.Token, p.Org, object{"owner": c.owner})
 		key := e.KeyWith(apitest.SecretOf(maker), p.Org, object{"owner": "a"})
 		e.Want(e.Send("DELETE", apitest.PathOf(maker)+c.query, p.Token, nil), 204, "")
-		if c.level < 5 {
-			maker = e.KeyWith(p.Token, p.Org, nil)
-			other := e.KeyWith(apitest.SecretOf(maker), p.Org, object{"owner": "a"})
-			reportLeak(e, maker)
-			e.Cluster.SetLevel(5)
-			e.Want(e.Send("GET", apitest.PathOf(other), p.Token, nil), 404, "not_found")
-		}
 		e.WantKeys(name, 401, key)
 		e.Want(e.Send("GET", apitest.PathOf(key), p.Token, nil), 404, "not_found")
 		e.Want(e.Send("POST", restorePath, p.Token, object{"key_id": maker["id"], "before": "2090-01-01T00:00:00Z"}), 409, "conflict")

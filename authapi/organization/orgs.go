@@ -81,10 +81,7 @@ func (s *Service) newOrganization(c *edge.Call) (cmd state.CreateOrg, err error)
 	cmd.Organization = state.Organization{
 		ID: web.NewID(web.IDOrganization, c.Now), Name: name, CreatedAt: c.Now.UnixMilli(), CreatedBy: cmd.OwnerID, Metadata: metadata,
 	}
-	if cmd.Actor != nil || metadata != "" {
-		err = NeedLevel(s.state.Level())
-	}
-	return cmd, err
+	return cmd, nil
 }
 
 func (s *Service) handleCreateOrganization(c *edge.Call) error {
@@ -198,9 +195,6 @@ func (s *Service) handleUpdateOrganization(c *edge.Call) error {
 		var wrong string
 		if a.org.Metadata, wrong = ReadMetadata(req.Metadata); wrong != "" {
 			return web.Invalid("metadata", wrong)
-		}
-		if err := NeedLevel(s.state.Level()); err != nil {
-			return err
 		}
 		cmd.Metadata, detail = &a.org.Metadata, append(detail, "metadata", "changed")
 	}

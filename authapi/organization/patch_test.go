@@ -51,8 +51,6 @@ func TestUpdateKey_IfMatch(t *testing.T) {
 	if writers.Wait(); won.Load() != 1 {
 		t.Errorf("%d writers succeeded with one ETag", won.Load())
 	}
-	e.Cluster.SetLevel(4)
-	e.Want(patch(tag(), object{"name": "early"}), 409, "conflict")
 }
 
 func TestUpdateKey_MetadataPatch(t *testing.T) {
@@ -82,8 +80,6 @@ func TestUpdateKey_MetadataPatch(t *testing.T) {
 	}
 	e.Want(e.Send("PATCH", apitest.PathOf(key), p.Token, object{"metadata": nil, "metadata_patch": object{}}), 422, "invalid_input")
 	apitest.WantFields(t, patch(p.Token, object{}).Object(t), object{"metadata": want})
-	e.Cluster.SetLevel(4)
-	e.Want(patch(p.Token, object{"a": "b"}), 409, "conflict")
 }
 
 func TestCreateKey_AKeyNeedsNoOrganization(t *testing.T) {

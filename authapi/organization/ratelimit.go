@@ -44,8 +44,8 @@ func (r RateLimitBody) String() string {
 	return fmt.Sprintf("%d in %ds", r.Limit, r.RateWindow())
 }
 
-// CheckRateLimit returns what is wrong with a key's own limit in a cluster of this level.
-func CheckRateLimit(r RateLimitBody, level uint64) (wrong []web.FieldError) {
+// CheckRateLimit returns what is wrong with a key's own limit.
+func CheckRateLimit(r RateLimitBody) (wrong []web.FieldError) {
 	add := func(field, detail string) {
 		wrong = append(wrong, web.FieldError{Field: "rate_limit." + field, Detail: detail})
 	}
@@ -67,8 +67,6 @@ func CheckRateLimit(r RateLimitBody, level uint64) (wrong []web.FieldError) {
 		}
 	case err != nil:
 		add(err.Field, err.Problem)
-	case level < policy.CalendarLevel:
-		add("window", policy.CalendarTooEarly)
 	}
 	return wrong
 }

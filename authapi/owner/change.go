@@ -29,15 +29,6 @@ func (c Caller) audit(name, org, id string, detail ...string) []state.AuditEvent
 	return []state.AuditEvent{c.Event(name, org, cluster.KindOwner, id, append([]string{"owner", id}, detail...)...)}
 }
 
-// Writable returns the context for a change of owners or sellers: see [cluster.AtLevel].
-func (s *Service) Writable(ctx context.Context, by state.Actor) (context.Context, error) {
-	ctx, err := cluster.AtLevel(ctx, by, s.State.Level(), state.OwnerLevel)
-	if err == nil {
-		_, err = s.records()
-	}
-	return ctx, err
-}
-
 // Command returns the command for a change, without its caller, and the owner's present record, which may be empty.
 func (s *Service) Command(ctx context.Context, c *Change) (cmd state.UpdateOwner, old *state.Owner, err error) {
 	cmd = c.cmd
@@ -58,19 +49,13 @@ func (s *Service) Command(ctx context.Context, c *Change) (cmd state.UpdateOwner
 	live := s.Settings.Live()
 	billing, deadline, err := period.Reschedule(ctx, s.Limits, live, s.Clock(), cmd.OrganizationID, cmd.Owner, billing, day, zone)
 	cmd.Billing = new(string(billing))
-	cmd.OldBilling = old.Billing // the command is refused if another change has moved the periods meanwhile
-	if s.State.Level() >= state.Level9 {
-		cmd.BillingDeadline = deadline // or if one of them has ended
-	}
+	cmd.OldBilling = old.Billing   // the command is refused if another change has moved the periods meanwhile
+	cmd.BillingDeadline = deadline // or if one of them has ended
 	return cmd, old, err
 }
 
 // Update changes an owner, and makes its record if there is none. ctx must have a deadline.
 func (s *Service) Update(ctx context.Context, by Caller, org *state.Organization, id string, fields *Fields) (Detail, error) {
-	ctx, err := s.Writable(ctx, by.Actor)
-	if err != nil {
-		return Detail{}, err
-	}
 	change, err := fields.Read(s.Settings.Live(), org, id, s.Clock())
 	if err != nil {
 		return Detail{}, err
@@ -107,10 +92,6 @@ const deleteSteps = 40
 
 // Delete ends an owner's keys, and erases all but the billing day.
 func (s *Service) Delete(ctx context.Context, by Caller, org *state.Organization, id string) error {
-	ctx, err := s.Writable(ctx, by.Actor)
-	if err != nil {
-		return err
-	}
 	if organization.CheckOwner(id) != "" {
 		return errNoSuchOwner()
 	}

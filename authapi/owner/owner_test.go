@@ -187,9 +187,6 @@ func TestOwner_BadInput(t *testing.T) {
 		}
 	}
 	s.Want(s.call("PATCH", "a\x00", object{}), 422, "invalid_input")
-	s.Cluster.SetLevel(4)
-	s.Want(s.call("PATCH", "acme", object{}), 409, "conflict")
-	s.Want(s.call("DELETE", "acme", nil), 409, "conflict")
 	s.wantList("")
 }
 

@@ -63,7 +63,7 @@ func (s *Service) handleList(c *edge.Call) error {
 			}
 		}
 	}
-	cursors := web.NewCursors(c.Level(), listPath, org.ID, ListQuery, c.Query)
+	cursors := web.NewCursors(listPath, org.ID, ListQuery, c.Query)
 	limit, after, err := cursors.Read(c.Query)
 	if err != nil {
 		return err

@@ -317,7 +317,7 @@ func (a *Admission) fill(row *meter.Request) {
 	for i := range a.items {
 		it := &a.items[i]
 		if it.reported {
-			charge := meter.Charge{Policy: it.policy, Units: it.keptIfKilled(), Unstated: it.unstated, Advance: it.advance, At: it.paidAt}
+			charge := meter.Charge{Policy: it.policy, Units: it.keptIfKilled(), Unstated: it.unstated, At: it.paidAt}
 			charge.Overdue = a.charges[i].Estimate && limiter.Overdue(&a.charges[i])
 			a.buffer = append(a.buffer, charge)
 		}

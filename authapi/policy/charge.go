@@ -46,14 +46,13 @@ func BalanceCharge(name quota.BalanceName, customer limiter.Tenant, cost int64) 
 	return c
 }
 
-// ResetTarget returns what a reset of the charge's limit must name in a cluster of this level.
-func ResetTarget(policy string, c *limiter.Charge, level uint64) state.ResetTarget {
+// ResetTarget returns what a reset of the charge's limit must name.
+func ResetTarget(policy string, c *limiter.Charge) state.ResetTarget {
 	t := state.ResetTarget{
 		Bucket: slices.Clone(c.Bucket[:]), Policy: policy,
 		Algorithm: uint8(c.Rule.Algorithm), Window: c.Rule.Length(),
 	}
-	logKeepsQuotas := level >= state.LevelOf(state.TypeSyncQuotas)
-	if logKeepsQuotas && !c.Quota.IsZero() {
+	if !c.Quota.IsZero() {
 		t.Quota = slices.Clone(c.Quota[:])
 	}
 	return t

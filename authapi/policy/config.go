@@ -9,7 +9,6 @@ import (
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 	"sluice/limiter"
-	"sluice/raftfsm/state"
 )
 
 // LimitConfig holds the policies by layer. Names are what RateLimit-Policy shows and part of a bucket's identity.
@@ -59,13 +58,6 @@ func DefaultLimits() LimitConfig {
 const (
 	MaxLimit  = int64(1e12)           // in units; it bounds a burst too
 	MaxWindow = int64(31 * 24 * 3600) // in seconds; a calendar window may be longer
-)
-
-// CalendarLevel is the cluster's level from which every node counts calendar windows. CalendarTooEarly is the detail for a
-// field that asks for one below it.
-const (
-	CalendarLevel    = state.Level4
-	CalendarTooEarly = "cannot be a calendar window until all nodes are upgraded and the cluster's level is 4"
 )
 
 // MaxCost bounds what one request may spend, in units.

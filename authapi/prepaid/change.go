@@ -70,14 +70,13 @@ func (s *Service) change(ctx context.Context, actor state.Actor, name quota.Bala
 func (s *Service) propose(ctx context.Context, p quota.Proposer, actor state.Actor, b *quota.Balance, c quota.BalanceChange,
 	audit ...state.AuditEvent,
 ) (quota.Outcome, error) {
-	ctx, err := cluster.AtLevel(ctx, actor, s.State.Level(), max(state.LevelOf(state.TypeChangeBalance), c.Level()))
+	ctx, err := cluster.AtLevel(ctx, actor, s.State.Level(), c.Level())
 	if err != nil {
 		return "", err
 	}
 	p.DateBalance(&c, b)
-	mayBeNotEmpty := c.Delete && s.State.Level() < quota.NoticesLevel // Delete has its own retries
 	result, err := s.Cluster.Propose(ctx, state.ChangeBalance{Actor: actor, Change: quota.Encode(c), Audit: audit})
-	if result.Outcome == string(quota.Short) && !mayBeNotEmpty {
+	if result.Outcome == string(quota.Short) {
 		return "", errOutdated
 	}
 	return quota.Outcome(result.Outcome), problemOf(err)

@@ -98,7 +98,7 @@ func (s *Service) hold(ctx context.Context, name quota.BalanceName, amount, ttl,
 	var random [16]byte
 	rand.Read(random[:])
 	change := quota.HoldChange{ID: quota.NewHoldID(name.Organization, random), Organization: name.Organization, TTL: ttl}
-	cluster.NameHold(claim, change.ID, s.State.Level())
+	cluster.NameHold(claim, change.ID)
 	var result state.Result
 	var failure error
 	open := func(h *quota.Hold) (bool, error) {
@@ -189,11 +189,9 @@ func (s *Service) changeHold(c *edge.Call, change quota.HoldChange) error {
 // settle charges the cost of a hold, and counts the cost as usage.
 func (s *Service) settle(ctx context.Context, c *edge.Call, change quota.HoldChange, h *quota.Hold) (Hold, error) {
 	var cmd state.ChangeHold
-	if s.State.Level() >= state.HoldUsageLevel {
-		// One command carries both, so that a crash cannot leave a charge that no report shows.
-		cmd.Usage = s.Meter.SettledRows(h.Note, change.Cost, s.Clock())
-		cmd.MaxRows = uint64(s.MaxUsageRows)
-	}
+	// One command carries both, so that a crash cannot leave a charge that no report shows.
+	cmd.Usage = s.Meter.SettledRows(h.Note, change.Cost, s.Clock())
+	cmd.MaxRows = uint64(s.MaxUsageRows)
 	result, err := s.proposeHold(ctx, cmd, change, h)
 	if err != nil {
 		return Hold{}, err

@@ -198,15 +198,9 @@ func TestBadFields_ChangeNothing(t *testing.T) {
 func TestConflicts(t *testing.T) {
 	t.Parallel()
 	s := openShop(t, policy.ByOwner)
-	b, grant := s.funded("owner", "acme")
+	b, _ := s.funded("owner", "acme")
 	s.Cluster.SetUnavailable(&state.Refusal{Code: string(quota.NoRoom)})
 	apitest.WantFields(t, s.call("POST", b+"/holds", object{"amount": 1}, 409), object{"code": "balance_limit"})
-	s.Cluster.SetUnavailable(nil)
-	s.Cluster.SetLevel(4)
-	s.call("PATCH", b, object{"low_at": 1}, 409)
-	s.call("DELETE", grant, nil, 409)
-	s.call("POST", b+"/clear", nil, 409)
-	s.call("POST", "/balances", object{"policy": "credits", "owner": "bolt"}, 409)
 }
 
 func TestBalance_RefillsAndExpiresWithTheClock(t *testing.T) {

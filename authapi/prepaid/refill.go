@@ -37,7 +37,7 @@ func (s *Service) configure(ctx context.Context, actor state.Actor, name quota.B
 	return outcome, err
 }
 
-// plan returns c as the cluster's level takes it, and the refill that b has afterwards.
+// plan returns c as the log takes it, and the refill that b has afterwards.
 func (s *Service) plan(ctx context.Context, p quota.Proposer, b *quota.Balance, billing calendar.Billing,
 	c quota.BalanceChange,
 ) (quota.BalanceChange, quota.Refill) {
@@ -45,11 +45,6 @@ func (s *Service) plan(ctx context.Context, p quota.Proposer, b *quota.Balance, 
 		return c, b.Refill
 	}
 	f := *c.Refill
-	if cluster.LevelFor(ctx, s.State.Level()) < quota.TermsLevel && f.Month == 0 { // older nodes know only a refill with a fixed calendar
-		f.OfOwner = false
-		c.Refill = &f
-		return c, f
-	}
 	f.OfOwner = f.OfOwner && b.Name.By == quota.ByOwner
 	c.Refill = nil
 	c.NewRefill = b.PlanRefill(f, billing, p.At)

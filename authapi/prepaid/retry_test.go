@@ -219,18 +219,3 @@ func TestRetry_NeverGetsAnEndedHold(t *testing.T) {
 		s.wantFigures(s.balance, object{"held": 0.0, "spent": map[string]float64{"id": 30, "hold_id": 0}[s.idField]})
 	})
 }
-
-// A node of 0.13.0 would release the hold after the retry has got it.
-func TestRetry_WaitsForAClaimOfLevel13(t *testing.T) {
-	atBothEndpoints(t, func(_ *testing.T, s *retryShop) {
-		s.Cluster.SetLevel(state.Level13)
-		s.interrupt("a", 30)
-		s.Want(s.send("a", 30), 409, "idempotency_key_in_use")
-		_, resume := s.lose("b", 30)
-		s.Cluster.SetLevel(state.Level14)
-		s.Want(s.send("a", 30), 409, "idempotency_key_in_use")
-		s.Want(s.send("b", 30), 409, "idempotency_key_in_use")
-		resume()
-		apitest.Eventually(s.T, "the paused node releases its hold", func() bool { return s.call("GET", s.balance, nil, 200)["held"] == 30.0 })
-	})
-}

@@ -146,20 +146,6 @@ func TestGrants_WithOneExpiryHaveNoBound(t *testing.T) {
 	s.wantFigures(b, object{"granted": 7000, "withdrawn": 100, "remaining": 6900})
 }
 
-func TestBalance_BelowLevel6KeepsTheOldRules(t *testing.T) {
-	t.Parallel()
-	s, _ := openOn27December(t)
-	s.Cluster.SetLevel(5)
-	s.setOwner(object{"anchor_day": 27})
-	b := s.subscribe(object{"amount": 500, "window": "month"}, 201)
-	s.subscribe(object{"amount": 600, "window": "month"}, 200)
-	s.call("POST", b+"/grants", object{"amount": -1, "reference": "refund"}, 409)
-	s.wantRefill(b, "500 until 2031-01-01T00")
-	s.Cluster.SetLevel(6)
-	s.subscribe(object{"amount": 700, "window": "month"}, 200)
-	s.wantRefill(b, "700 until 2031-01-27T00")
-}
-
 func TestRefill_AnotherWindowSaysWhenItBegins(t *testing.T) {
 	t.Parallel()
 	ends := map[string]string{"day": "2030-12-28", "week": "2030-12-30", "month": "2031-01-01", "year": "2031-01-01"}

@@ -37,8 +37,6 @@ func TestCalendar_Check(t *testing.T) {
 			t.Errorf("%v: got %v, want %s named", body, a.Object(t), field)
 		}
 	}
-	e.Cluster.SetLevel(3)
-	e.Want(e.Send("POST", checkPath, key, object{"key": "k", "limit": 1, "window": "day"}), 422, "invalid_input")
 }
 
 func TestCheck_WindowAsInFiles(t *testing.T) {

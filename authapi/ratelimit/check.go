@@ -209,9 +209,6 @@ func (s *Service) decideChecks(c *edge.Call, set *policy.Set, buf *checkBuffers,
 // resolve finds a check's limit and its charge. at is its index in the batch, or -1.
 func (s *Service) resolve(c *edge.Call, set *policy.Set, buf *checkBuffers, ch *check, slot *checkSlot, at int) error {
 	fields := resolveCheck(set, ch, slot, at)
-	if ch.byCalendar() && s.state.Level() < policy.CalendarLevel {
-		fields = append(fields, web.FieldError{Field: checkPath(at, fieldPeriod.name()), Detail: policy.CalendarTooEarly})
-	}
 	if slot.after && buf.reader.atomic {
 		fields = append(fields, web.FieldError{Field: checkPath(at, "charge"), Detail: `must not be "after" in an atomic batch, because such a charge is always spent`})
 	}

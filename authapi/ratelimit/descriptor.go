@@ -107,7 +107,7 @@ func (s *Service) limitDescriptors(set *policy.Set, domain string, list []Descri
 	var subject []byte
 	for i := range list {
 		d, st := &list[i], &statuses[i]
-		p, matched := set.Descriptor(domain, d.Entries, s.countable(d.Limit))
+		p, matched := set.Descriptor(domain, d.Entries, d.Limit)
 		if !matched {
 			s.unmatched.entries.Add(1)
 		}
@@ -134,15 +134,6 @@ func (s *Service) limitDescriptors(set *policy.Set, domain string, list []Descri
 		st.UntilReset = max(time.UnixMilli(policy.ResetMillis(st.Rule, &st.Verdict, now.UnixMilli())).Sub(now), 0)
 	}
 	return statuses, outcome, false
-}
-
-// countable returns a descriptor's own limit as all nodes can count it. Older nodes take a month for 30 sliding days, and know
-// no longer window.
-func (s *Service) countable(own *limiter.Rule) *limiter.Rule {
-	if own == nil || own.Window <= policy.MaxWindow || s.state.Level() >= policy.CalendarLevel {
-		return own
-	}
-	return &limiter.Rule{Limit: own.Limit, Window: min(own.Length(), 30*86400), Algorithm: limiter.SlidingWindow}
 }
 
 // unmatched counts the descriptors that match no rule. Without it, a misspelled name would go unnoticed.

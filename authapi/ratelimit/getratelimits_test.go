@@ -175,9 +175,7 @@ func TestGetRateLimits_Malformed(t *testing.T) {
 
 func TestGetRateLimits_DrainsAndResets(t *testing.T) {
 	t.Parallel()
-	var may atomic.Bool
-	may.Store(true)
-	e, key := newChecks(t, func(c *authapi.Config) { c.MayReset = func(limiter.BucketID) bool { return may.Load() } })
+	e, key := newChecks(t, nil)
 	var resets []state.ResetBucket
 	e.Cluster.SetOnPropose(func(cmd state.Command) (bool, error) {
 		if c, ok := cmd.(state.ResetBucket); ok {
@@ -203,11 +201,6 @@ func TestGetRateLimits_DrainsAndResets(t *testing.T) {
 	if len(resets) != 1 || len(resets[0].Buckets) != 1 || resets[0].Buckets[0].Window != 60 {
 		t.Errorf("commands %+v, want one reset of one bucket", resets)
 	}
-	may.Store(false)
-	if _, _, problem := ask(1, 8); !strings.Contains(problem, "maximum number of resets") {
-		t.Errorf("with no room for resets: error %q", problem)
-	}
-	may.Store(true)
 	refused := 0
 	for range 20 { // within a second of the test's clock
 		if _, _, problem := ask(1, 8); problem != "" {
@@ -224,7 +217,6 @@ func TestGetRateLimits_DrainsAndResets(t *testing.T) {
 	}
 }
 
-// Members below level 5 cannot read a reset that names a quota.
 func TestGetRateLimits_ResetsQuotas(t *testing.T) {
 	t.Parallel()
 	e, key := newChecks(t, nil)
@@ -236,14 +228,11 @@ func TestGetRateLimits_ResetsQuotas(t *testing.T) {
 		return true, nil
 	})
 	const resetMonth = `{"requests":[{"name":"n","unique_key":"k","limit":10,"duration":4,"behavior":12}]}`
-	e.Cluster.SetLevel(4)
-	getRateLimits(e, key, resetMonth)
-	e.Cluster.SetLevel(5)
 	for range 20 { // within a second of the test's clock
 		getRateLimits(e, key, resetMonth)
 	}
-	if named[0] != 1 || named[len(limiter.QuotaID{})] != 9 {
-		t.Errorf("resets by the length of the quota's ID: %v; want one without and nine with an ID", named)
+	if named[0] != 0 || named[len(limiter.QuotaID{})] != 10 {
+		t.Errorf("resets by the length of the quota's ID: %v; want ten with an ID", named)
 	}
 }
 

@@ -205,9 +205,6 @@ func (s *Service) getRateLimits(ctx context.Context, c *edge.Call, of policy.Ten
 		l.resp.Limit = r.GetLimit()
 		out.Responses[i] = l.resp
 		rule, detail := gubernatorRule(r)
-		if _, ok := rule.Calendar(); ok && s.state.Level() < policy.CalendarLevel {
-			detail = "field 'duration' " + policy.CalendarTooEarly
-		}
 		if detail != "" {
 			l.resp = nil
 			out.Responses[i] = &gubernatorpb.RateLimitResp{Error: detail}
@@ -363,11 +360,11 @@ func (s *Service) resetRateLimits(ctx context.Context, customer string, list []*
 			l.resetFailed(state.ErrUnavailable)
 			continue
 		}
-		if s.cfg.MayReset != nil && !s.cfg.MayReset(l.charge.Bucket) || !s.resets.take(customer, now) {
+		if !s.resets.take(customer, now) {
 			l.resetFailed(errTooManyResets)
 			continue
 		}
-		targets = append(targets, l.resetTarget(s.state.Level()))
+		targets = append(targets, l.resetTarget())
 		of = append(of, l)
 		if len(targets) == cluster.MaxResets {
 			flush()
@@ -376,8 +373,8 @@ func (s *Service) resetRateLimits(ctx context.Context, customer string, list []*
 	flush()
 }
 
-func (l *rateLimit) resetTarget(level uint64) state.ResetTarget {
-	t := policy.ResetTarget(policy.NameGubernator, &l.charge, level)
+func (l *rateLimit) resetTarget() state.ResetTarget {
+	t := policy.ResetTarget(policy.NameGubernator, &l.charge)
 	if l.charge.Rule.Algorithm == limiter.TokenBucket && l.charge.Rule.Limit > 0 {
 		t.Fill = min(l.charge.Rule.Burst*l.charge.Rule.Window/l.charge.Rule.Limit+1, policy.MaxWindow) // at most 10^12 · 31 days: no overflow
 	}
@@ -399,14 +396,7 @@ func (l *rateLimit) resetFailed(err error) {
 // alone.
 func (s *Service) resetBuckets(ctx context.Context, customer string, now time.Time, targets []state.ResetTarget) (errs []error) {
 	errs = make([]error, len(targets))
-	cmd := state.ResetBucket{At: now.UnixMilli(), Buckets: targets}
-	if s.state.Level() >= state.Level3 {
-		cmd.Owner = customer
-	} else {
-		for i := range targets {
-			targets[i].Fill = 0
-		}
-	}
+	cmd := state.ResetBucket{At: now.UnixMilli(), Buckets: targets, Owner: customer}
 	res, err := s.cluster.Propose(ctx, cmd)
 	switch {
 	case cluster.RefusedWith(err, state.CodeTooManyResets), err == nil && res.Outcome == state.OutcomeNoRoom:

@@ -35,7 +35,6 @@ import (
 	"sluice/authapi/edge/idempotency"
 	"sluice/authapi/internal/queue"
 	"sluice/authapi/policy"
-	"sluice/limiter"
 )
 
 // Config is what New needs. A field is required unless its comment says otherwise.
@@ -49,10 +48,9 @@ type Config struct {
 
 	Idempotency *idempotency.Store
 
-	NodeID   string
-	Health   func() (checks []cluster.HealthCheck, ready bool) // as /readyz reports it
-	Members  func() int                                        // of the cluster; nil: this node alone
-	MayReset func(limiter.BucketID) bool                       // whether the cluster has room for a client's reset; nil: always
+	NodeID  string
+	Health  func() (checks []cluster.HealthCheck, ready bool) // as /readyz reports it
+	Members func() int                                        // of the cluster; nil: this node alone
 }
 
 // Service decides limits for keys that callers choose. It is safe for concurrent use.

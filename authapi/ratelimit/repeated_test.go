@@ -35,6 +35,4 @@ func TestChargeAfter_IsSpentOncePerIdempotencyKey(t *testing.T) {
 		e.Want(e.Send("POST", "/api/v1/limits/check-many", key, batch, "Idempotency-Key", "b"), 200, "")
 	}
 	wantLeft(send(key, "a", check(1, "before")), 69)
-	e.Cluster.SetLevel(4)
-	wantLeft(send(key, "c", check(9, "after")), 60)
 }

@@ -163,7 +163,7 @@ type Filter struct {
 	NameSHA256 [sha256.Size]byte `cbor:"8,keyasint,omitzero"`
 	// ForeignOrganization is the organization in another issuer's token. It never matches an organization of this cluster.
 	ForeignOrganization string `cbor:"9,keyasint,omitempty"`
-	// Bucket is the bucket that has refused. Nodes below level 8 ignore it.
+	// Bucket is the bucket that has refused.
 	Bucket limiter.BucketID `cbor:"10,keyasint,omitzero"`
 	// Mistakes also selects the requests that were wrong in themselves, such as those with a 404, 405 or 413. Only operators see them.
 	Mistakes bool `cbor:"11,keyasint,omitempty"`

@@ -37,9 +37,6 @@ func (s *Service) gaps(organization string, since, until time.Time, more ...stat
 	if err != nil {
 		return nil, err
 	}
-	if !s.cfg.labeled() { // this level counts no units and records no losses, so no time is known to be complete
-		coverage.Add(state.UsageGap{Until: s.cfg.Clock().UnixMilli(), Reason: state.GapUpgrade})
-	}
 	if err := s.addSummedDays(&coverage, organization, since.Unix(), until.Unix()); err != nil {
 		return nil, err
 	}
@@ -117,7 +114,7 @@ func (u *uploader) noteProgress(ctx context.Context, final bool) error {
 		}
 	}
 	known := progress.Node != "" && progress.Until != 0
-	if u.left || !known || !u.cfg.labeled() {
+	if u.left || !known {
 		return nil
 	}
 	if _, err := u.propose(ctx, state.NoteUsage{Progress: progress}); err != nil {

@@ -82,7 +82,7 @@ func TestUsage_Unstated(t *testing.T) {
 
 	// This answer breaks off on the next day. Its whole cost is on the first day's invoice, and so is its refund.
 	next := noon.Add(24 * time.Hour)
-	late := request("late", meter.Charge{Policy: "tokens", Units: 700, Unstated: true, Advance: 200, At: next.UnixMilli()})
+	late := request("late", meter.Charge{Policy: "tokens", Units: 700, Unstated: true, At: next.UnixMilli()})
 	draft := u.Meter.NewDraft(noon)
 	draft.Write(late)
 	draft.Commit(late, next)
@@ -216,10 +216,6 @@ func TestUsage_ShowsGaps(t *testing.T) {
 			t.Errorf("%s: %s and the header %s, want %s", query, body, header, want)
 		}
 	}
-	u.Cluster.SetLevel(4)
-	if gaps := read(u, "until=2026-02-01").Gaps; len(gaps) != 1 || gaps[0].Reason != state.GapUpgrade {
-		t.Errorf("at level 4: %+v", gaps)
-	}
 }
 
 func TestUsage_OfTheCallersOwner(t *testing.T) {
@@ -235,7 +231,6 @@ func TestUsage_OfTheCallersOwner(t *testing.T) {
 		u.Used(k[0], keys[len(keys)-1]["id"].(string), "2026-03-02T05")
 	}
 	u.Server.Usage().Flush(t.Context())
-	u.Cluster.SetLevel(3) // so that the calls below do not wait to record each other
 	const path = "/api/v1/auth/usage?"
 	for caller, sees := range [][]int{{0, 1}, {1}, {2}, {3}} {
 		secret := apitest.SecretOf(keys[caller])

@@ -45,7 +45,7 @@ func (s *Service) unsentHere(ids []string) Answer {
 
 // recordsUses reports whether readers of keys see only the state. The uses must then reach it within a minute.
 func (c *Config) recordsUses() bool {
-	return c.Table == nil || c.State.Level() < state.LevelOf(state.TypeAddKeyUses)
+	return c.Table == nil
 }
 
 // FlushUses takes the place of [Service.Run] and [Service.Flush] in a server that keeps no usage. Call it about once a second,

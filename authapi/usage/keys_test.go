@@ -105,36 +105,6 @@ func TestOfKeys_CatchesUpWithWhatAMemberHasSent(t *testing.T) {
 	}
 }
 
-// Older nodes read only the records. A record's count stays the base once the level has risen.
-func TestOfKeys_RecordsBelowLevel5(t *testing.T) {
-	t.Parallel()
-	k := startWithKey(t, func(cfg *authapi.Config) {
-		cfg.Usage.AskOthers = func(_ context.Context, q usage.Question) []*usage.Answer {
-			if cfg.State.Level() < 5 {
-				t.Errorf("an older member is asked %+v", q)
-			}
-			return nil
-		}
-	})
-	for i, level := range []uint64{3, 3, 4} {
-		k.Cluster.SetLevel(level)
-		k.use("192.0.2.1")
-		if got := k.KeyUsage(k.id); got.Count != int64(i+1) || got.RecordedAt == 0 {
-			t.Errorf("at level %d the record is %+v", level, got)
-		}
-		k.want(i+1, apitest.Epoch, "192.0.2.1")
-	}
-	k.use("192.0.2.2")
-	k.Cluster.SetLevel(5)
-	k.want(4, apitest.Epoch, "192.0.2.2")
-	if got := k.KeyUsage(k.id); got.Count != 4 {
-		t.Errorf("at level 5 the state has %+v", got)
-	}
-	if rows := k.Report("?by=key&key=" + k.id).Data; len(rows) != 1 || rows[0].Admitted != 4 {
-		t.Errorf("the key's usage is %+v, want 4 admitted", rows)
-	}
-}
-
 func TestOfKeys_AfterTheClockWasAhead(t *testing.T) {
 	t.Parallel()
 	k := startWithKey(t, nil)

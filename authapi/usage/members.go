@@ -21,9 +21,9 @@ type Question struct {
 	Top          Fields `cbor:"1,keyasint"`
 	Organization string `cbor:"2,keyasint"`           // "": all
 	Environment  string `cbor:"3,keyasint,omitempty"` // "": all; from state.EnvironmentLevel on
-	// Keys asks for the unsent uses of the keys with these ids, which are separated by spaces. From level 5 on.
+	// Keys asks for the unsent uses of the keys with these ids, which are separated by spaces.
 	Keys string `cbor:"4,keyasint,omitempty"`
-	// All asks the member to send its counts however many they are. From level 5 on.
+	// All asks the member to send its counts however many they are.
 	All bool `cbor:"5,keyasint,omitempty"`
 }
 
@@ -98,13 +98,12 @@ func (s *Service) collect(ctx context.Context, all bool) (until int64, members i
 const collectRounds = 8
 
 // Collect asks all members to send all their counts, and returns up to when this node's state then has all usage. It returns the
-// zero time if a member does not answer, or if the cluster's level is too low to know of gaps.
+// zero time if a member does not answer.
 func (s *Service) Collect(ctx context.Context) (complete time.Time) {
 	began := s.cfg.Clock().UnixMilli()
-	labeled := s.cfg.labeled()
 	for range collectRounds {
-		until, _, err := s.collect(ctx, labeled)
-		if err != nil || until == 0 || !labeled {
+		until, _, err := s.collect(ctx, true)
+		if err != nil || until == 0 {
 			break
 		}
 		complete = time.UnixMilli(until).UTC()

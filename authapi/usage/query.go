@@ -151,7 +151,7 @@ func (r Request) cursors(list string, names, newer []string) web.Cursors {
 	if slices.ContainsFunc(newer, r.Has) {
 		names = slices.Concat(names, newer)
 	}
-	return web.NewCursors(state.Level, list, r.Organization, names, r.Query)
+	return web.NewCursors(list, r.Organization, names, r.Query)
 }
 
 // key reads the filter by key, which has two names.

@@ -107,7 +107,7 @@ func (s *Service) zonesOf(r Request) (zones, error) {
 	if r.self != nil {
 		id = r.countedOwner()
 	}
-	if !web.PlainID(r.Organization) || len(id) > state.MaxUsageName || s.cfg.State.Level() < state.OwnerDayLevel {
+	if !web.PlainID(r.Organization) || len(id) > state.MaxUsageName {
 		return z, nil
 	}
 	owner, err := cluster.OwnerOf(s.cfg.State, r.Organization, id)

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"math"
-	"net/http"
 	"slices"
 	"time"
 
@@ -37,12 +36,6 @@ func (s *Service) Top(ctx context.Context, r Request) (*Top, error) {
 	environment, err := p.finish()
 	if err != nil {
 		return nil, err
-	}
-	// An older member would ignore the environment, and show live keys to a test key.
-	needsEnvironment := environment != "" || by&byEnvironment != 0
-	if needsEnvironment && s.cfg.State.Level() < state.EnvironmentLevel {
-		return nil, web.NewProblem(http.StatusConflict, "conflict",
-			"the busiest cannot be listed by environment or for a test key until all nodes are upgraded and the cluster's level is 5")
 	}
 	if _, _, err := s.find(r.Organization, ""); err != nil {
 		return nil, err

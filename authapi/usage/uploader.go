@@ -58,7 +58,7 @@ func (u *uploader) send(ctx context.Context, how sender) error {
 	}
 	now := u.cfg.Clock()
 	propose := func(cmd state.Command) (state.Result, error) { return u.propose(ctx, cmd) }
-	if u.cfg.Table != nil && u.cfg.labeled() { // first, so that no report looks complete without its gaps
+	if u.cfg.Table != nil { // first, so that no report looks complete without its gaps
 		if err := u.cfg.Meter.SendGaps(propose); err != nil {
 			return err
 		}
@@ -75,23 +75,20 @@ func (u *uploader) send(ctx context.Context, how sender) error {
 // all is the sender that sends everything at once.
 func (u *uploader) all(_ int, propose meter.Propose) error {
 	attempt := u.begun.Add(1)
-	level := u.cfg.State.Level()
 	now := u.cfg.Clock() // before sending: later requests go into the next batch
-	err := u.cfg.Meter.Send(level, propose)
+	err := u.cfg.Meter.Send(propose)
 	u.sent = time.Now()
 	if err != nil {
 		return err
 	}
 	u.schedule = meter.Schedule{Opened: u.sent}
-	if level >= state.LevelOf(state.TypeAddUsage) { // otherwise only the uses of keys were sent
-		u.done = attempt
-		u.complete.Store(now.UnixMilli())
-	}
+	u.done = attempt
+	u.complete.Store(now.UnixMilli())
 	return nil
 }
 
 func (u *uploader) propose(ctx context.Context, cmd state.Command) (state.Result, error) {
-	if add, ok := cmd.(state.AddUsage); ok && u.cfg.labeled() {
+	if add, ok := cmd.(state.AddUsage); ok {
 		add.MaxRows = uint64(u.cfg.MaxRows)
 		cmd = add
 	}
@@ -102,11 +99,6 @@ func (u *uploader) propose(ctx context.Context, cmd state.Command) (state.Result
 	return result, err
 }
 
-// takesCounts reports whether the cluster's level allows counts of usage.
-func (u *uploader) takesCounts() bool {
-	return u.cfg.State.Level() >= state.LevelOf(state.TypeAddUsage)
-}
-
 // onSchedule is the sender of a node that is not asked. It is called once a second.
 func (u *uploader) onSchedule(entries int, propose meter.Propose) error {
 	m, s, now := u.cfg.Meter, &u.schedule, time.Now()
@@ -115,7 +107,7 @@ func (u *uploader) onSchedule(entries int, propose meter.Propose) error {
 		return nil
 	case u.cfg.recordsUses():
 		late := now.Sub(s.Opened) >= min(meter.Delay(entries), recordLatest)
-		filling := u.takesCounts() && m.Bytes() >= meter.CloseBytes
+		filling := m.Bytes() >= meter.CloseBytes
 		if late || filling {
 			return u.all(entries, propose)
 		}
@@ -134,7 +126,7 @@ func (u *uploader) onSchedule(entries int, propose meter.Propose) error {
 		}
 		s.Begin(now, spread, m.Bytes())
 	}
-	done, err := m.SendClosed(u.cfg.State.Level(), s.Part(now, m.Bytes()), propose)
+	done, err := m.SendClosed(s.Part(now, m.Bytes()), propose)
 	if done {
 		s.Spread = 0
 	}
@@ -155,15 +147,14 @@ func (u *uploader) phase() (time.Duration, error) {
 
 // forReport is the sender of a node that is asked for a report.
 func (u *uploader) forReport(entries int, propose meter.Propose) error {
-	if entries > askedEntries || !u.takesCounts() {
+	if entries > askedEntries {
 		return nil
 	}
 	time.Sleep(askedPause - time.Since(u.sent))
 	return u.all(entries, propose)
 }
 
-// Flush sends all that this node has counted. What it cannot send stays in the journal. Below level 4 it sends only the
-// uses of keys.
+// Flush sends all that this node has counted. What it cannot send stays in the journal.
 func (s *Service) Flush(ctx context.Context) error {
 	return s.uploader.send(ctx, s.uploader.all)
 }
@@ -251,8 +242,5 @@ func (s *Service) fold(day, today int) state.PruneUsage {
 		return state.PruneUsage{}
 	}
 	midnight := s.cfg.Zone.LastMidnight(int64(day))
-	if midnight != 0 && !s.cfg.labeled() { // older nodes would sum up across the local midnight, and mix two days
-		return state.PruneUsage{}
-	}
 	return state.PruneUsage{FoldBefore: uint16(day + 1), Midnight: midnight}
 }

@@ -97,9 +97,6 @@ type Config struct {
 	HTTP apiconfig.HTTP
 }
 
-// labeled reports whether all nodes know units, labels and gaps.
-func (c *Config) labeled() bool { return c.State.Level() >= state.UsageLabelsLevel }
-
 // Service answers the questions about usage. It is safe for concurrent use.
 type Service struct {
 	cfg              Config
@@ -113,7 +110,7 @@ func New(cfg Config) *Service {
 	web.SetDefault(&cfg.Retention, DefaultRetention)
 	web.SetDefault(&cfg.MaxBytes, DefaultMaxBytes)
 	web.SetDefault(&cfg.MaxRows, DefaultMaxRows)
-	cfg.Meter.Configure(cfg.State.Level, cfg.Zone)
+	cfg.Meter.Configure(cfg.Zone)
 	s := &Service{cfg: cfg, reports: queue.NewSemaphore("usage_reports", 64, 0), exports: queue.NewSemaphore("usage_exports", 16, 0)}
 	s.uploader.cfg = &s.cfg
 	s.uploader.turn = make(chan struct{}, 1)

@@ -257,14 +257,6 @@ func TestUsage_SaysWhatIsMissing(t *testing.T) {
 	if silent.Report("").CompleteUntil != nil || silent.Get("/top").Object(t)["complete"] != false {
 		t.Error("complete although a member does not answer")
 	}
-	u := apitest.StartMetered(t, nil)
-	u.Cluster.SetLevel(3)
-	u.Used("", "key_a", "2026-03-02T05")
-	if r := u.Report(""); len(r.Data) != 0 || *r.CompleteUntil != "2026-03-02T05:00:00Z" {
-		t.Errorf("beside older members: %+v, complete until %s", r.Data, *r.CompleteUntil)
-	}
-	u.Cluster.SetLevel(4)
-	u.WantCSV("?until=2026-03-03", "2026-03-02,key_a,1,0,0,1,0,0")
 }
 
 // Two organizations have an owner of the same name. Only the stranger's requests were refused.
@@ -292,7 +284,6 @@ func TestUsage_ShowsNoOtherOrganization(t *testing.T) {
 			}
 		}
 	}
-	u.Cluster.SetLevel(3) // so that the calls below do not wait to record each other
 	for _, caller := range []string{u.Ada.Token, own["key"].(string)} {
 		u.Want(u.Send("GET", apitest.OrganizationsPath+u.Ada.Org+"/usage?key="+foreign, caller, nil), 404, "not_found")
 		for _, call := range calls {

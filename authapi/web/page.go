@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"sluice/raftfsm/state"
 )
 
 // Bounds of ?limit=.
@@ -27,20 +25,19 @@ const (
 // its filters. So a cursor that was cut off, or that another list gave, is refused instead of leading to a wrong page. It
 // grants nothing: anybody may know how it is made.
 type Cursors struct {
-	list  string
-	level uint64 // of the cluster
+	list string
 }
 
 // NewCursors returns the cursors of one list. They are bound to the list's name, to its owner of, and to the values of the query
-// parameters in names that decide where a page ends. level is the cluster's feature level.
-func NewCursors(level uint64, list, of string, names []string, query func(name string) string) Cursors {
+// parameters in names that decide where a page ends.
+func NewCursors(list, of string, names []string, query func(name string) string) Cursors {
 	parts := []string{list, of}
 	for _, name := range names {
 		if !slices.Contains([]string{"organization_id", "limit", "cursor", "format", "include_ended"}, name) {
 			parts = append(parts, query(name))
 		}
 	}
-	return Cursors{list: strings.Join(parts, "\x00"), level: level}
+	return Cursors{list: strings.Join(parts, "\x00")}
 }
 
 func (p Cursors) sum(next string) []byte {
@@ -69,11 +66,8 @@ func (p Cursors) After(q string, most int) (string, error) {
 		return "", nil
 	}
 	b, err := base64.RawURLEncoding.Strict().DecodeString(q)
-	end := len(b)
-	if p.level >= state.Level3 {
-		end -= cursorSum
-	}
-	if err != nil || end < 1 || end > most || end < len(b) && subtle.ConstantTimeCompare(b[end:], p.sum(string(b[:end]))) != 1 {
+	end := len(b) - cursorSum
+	if err != nil || end < 1 || end > most || subtle.ConstantTimeCompare(b[end:], p.sum(string(b[:end]))) != 1 {
 		return "", Invalid("cursor", "is not a cursor that a list returned")
 	}
 	return string(b[:end]), nil
@@ -84,10 +78,6 @@ func (p Cursors) Cursor(next string) *string {
 	if next == "" {
 		return nil
 	}
-	b := []byte(next)
-	if p.level >= state.Level3 { // an older node cannot read a cursor that has a checksum
-		b = append(b, p.sum(next)...)
-	}
-	text := base64.RawURLEncoding.EncodeToString(b)
+	text := base64.RawURLEncoding.EncodeToString(append([]byte(next), p.sum(next)...))
 	return &text
 }

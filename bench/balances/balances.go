@@ -1,6 +1,6 @@
 // Package balances checks that a running cluster keeps its promises about balances, holds and slots. Start with [Trials.Run].
 //
-// The cluster needs the routes and policies that docs/operate/bench.md lists. This package serves their upstream. It causes no fault
+// The cluster needs the routes and policies that docs/reference/trials.md lists. This package serves their upstream. It causes no fault
 // itself, but asks the caller for each one. A request without a response may or may not have been charged, and the checks allow both.
 package balances
 

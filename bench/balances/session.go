@@ -16,7 +16,7 @@ import (
 	"sluice/bench/internal/report"
 )
 
-// These must agree with the settings in docs/operate/bench.md.
+// These must agree with the settings in docs/reference/trials.md.
 const (
 	plan          = "bench"
 	ratePath      = "/bench/rate"
@@ -73,7 +73,7 @@ func (s *session) prepare(ctx context.Context) (err error) {
 	s.Organization = s.fixture.Organization
 	if s.fixture.AsOperator() {
 		if err := s.fixture.Operate(ctx, "/v1/organizations/"+s.Organization+"/plan", object{"plan": plan}, nil); err != nil {
-			return fmt.Errorf("set the plan, which needs the settings in docs/operate/bench.md: %w", err)
+			return fmt.Errorf("set the plan, which needs the settings in docs/reference/trials.md: %w", err)
 		}
 	}
 	if _, s.manager, err = s.newKey(ctx, "balances:manage", "balances:read", "balances:spend", "tokens:introspect"); err != nil {
@@ -108,7 +108,7 @@ func (s *session) newCustomer(ctx context.Context) error {
 	case errors.Is(err, apiclient.ErrForeign):
 		return fmt.Errorf("create a balance: %w", err)
 	case err != nil:
-		return fmt.Errorf("create a balance, which needs a seller and the settings in docs/operate/bench.md: %w", err)
+		return fmt.Errorf("create a balance, which needs a seller and the settings in docs/reference/trials.md: %w", err)
 	}
 	s.customer, s.balance = secret, "/api/v1/balances/"+made.ID
 	return nil
@@ -121,7 +121,7 @@ func (s *session) checkForwardAuth(ctx context.Context) error {
 	}
 	switch a := s.verify(ctx, s.Targets[0], 1000); a.outcome {
 	case unexpected:
-		return fmt.Errorf("the trials need this machine in trusted_proxies, the routes in docs/operate/bench.md, and no balancer that ends TLS: "+
+		return fmt.Errorf("the trials need this machine in trusted_proxies, the routes in docs/reference/trials.md, and no balancer that ends TLS: "+
 			"a check has failed: %s", a)
 	case admitted:
 		return errors.New("a check has passed although its balance is empty: the trials need this machine in trusted_proxies")

@@ -4,9 +4,15 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
+	"path"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
+
+	"sluice/raftfsm/state"
 )
 
 // mayBeNumbers lists the constants that are rightly defined as a number.
@@ -16,7 +22,7 @@ var mayBeNumbers = []string{
 	"limiter/quota.AdvancesLevel", "limiter/quota.LossesLevel", "limiter/quota.RenewalsLevel", "limiter/quota.PeriodEndLevel",
 	"limiter/quota.WholeCostLevel", "limiter/quota.ErasLevel", "limiter/quota.TakenFromLevel", "limiter/quota.DatesLevel",
 	"limiter/quota.NoticesLevel", "limiter/quota.StrictLevel", "limiter/quota.LateSettlementLevel", "limiter/quota.RefundLevel",
-	"raftfsm/state.TypeRaiseLevel", // the number of a command
+	"raftfsm/state.TypeRaiseLevel", "raftfsm/state.TypeForceLevel", // the numbers of commands
 }
 
 // TestSource_NamesItsLevels checks that a search for a constant such as state.Level3 finds the code that depends on that level.
@@ -32,6 +38,51 @@ func TestSource_NamesItsLevels(t *testing.T) {
 		}
 	}
 }
+
+// stateMachine lists the folders that apply old logs, or read old snapshots and backups.
+var stateMachine = []string{"raftfsm", "limiter/quota"}
+
+// TestSource_NamesNoOldLevel keeps the fallbacks for older releases from coming back. A node serves only from state.Floor on.
+func TestSource_NamesNoOldLevel(t *testing.T) {
+	t.Parallel()
+	packages := modulePackages(t)
+	old := oldLevelNames(packages)
+	if !old["state.Level15"] || !old["state.OwnerLevel"] || !old["quota.DatesLevel"] || old["state.Level16"] || old["state.Floor"] {
+		t.Fatalf("the names of old levels are %v", old)
+	}
+	for dir, files := range packages {
+		if slices.ContainsFunc(stateMachine, func(root string) bool { return strings.HasPrefix(dir+"/", root+"/") }) {
+			continue
+		}
+		for _, file := range files {
+			for node := range ast.Preorder(file.syntax) {
+				if name, ok := node.(*ast.SelectorExpr); ok && old[types.ExprString(name)] {
+					t.Errorf("%s names %s: every node that serves has that level", file.name, types.ExprString(name))
+				}
+			}
+		}
+	}
+}
+
+// oldLevelNames returns the constants for the levels up to the floor, each with its package.
+func oldLevelNames(packages map[string][]goFile) map[string]bool {
+	old := map[string]bool{}
+	for _, dir := range []string{"raftfsm/state", "limiter/quota"} {
+		for _, file := range packages[dir] {
+			for node := range ast.Preorder(file.syntax) {
+				spec, ok := node.(*ast.ValueSpec)
+				if !ok || len(spec.Values) != 1 || !levelName.MatchString(spec.Names[0].Name) {
+					continue
+				}
+				level, err := strconv.ParseUint(strings.TrimPrefix(types.ExprString(spec.Values[0]), "Level"), 10, 64)
+				old[path.Base(dir)+"."+spec.Names[0].Name] = err == nil && level <= state.Floor
+			}
+		}
+	}
+	return old
+}
+
+var levelName = regexp.MustCompile(`Level\d*$`)
 
 func TestBareLevels_FindsEachKind(t *testing.T) {
 	t.Parallel()

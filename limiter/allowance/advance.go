@@ -28,9 +28,6 @@ type advance struct {
 	overdue bool // they have run for too long to keep their period open
 }
 
-// holdsAdvances reports whether the log has the rules of quota.AdvancesLevel.
-func (n *Node) holdsAdvances() bool { return n.Level != nil && n.Level() >= quota.AdvancesLevel }
-
 // needsAllowance reports whether the allowance must cover an advance. It need not after the advance's window has ended or was
 // reset. So a request of March blocks nothing in April.
 func (e *entry) needsAllowance(a admission) bool {
@@ -48,13 +45,13 @@ func (e *entry) outlived(a admission) bool {
 
 // booksOutlived reports whether the log takes a quota.Booking with Outlived.
 func (n *Node) booksOutlived() bool {
-	return n.Level != nil && n.Level() >= quota.PeriodEndLevel && n.Off.Keeps(quota.OutlivedCounts)
+	return n.Off.Keeps(quota.OutlivedCounts)
 }
 
 // keepsWholeCosts reports whether a cost above its advance belongs to the part that has admitted the request. In a sliding window it
 // does not, because it would leave the window early.
 func (n *Node) keepsWholeCosts(e *entry) bool {
-	return n.Level != nil && n.Level() >= quota.WholeCostLevel && e.parts().Subwindows == 1
+	return e.parts().Subwindows == 1
 }
 
 // uncovered returns how many units the allowance lacks for the advances that were admitted without the log.

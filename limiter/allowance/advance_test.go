@@ -8,10 +8,9 @@ import (
 	"sluice/limiter/quota"
 )
 
-// newEstimated is newSold at AdvancesLevel, with requests whose costs are estimates.
+// newEstimated is newSold with requests whose costs are estimates.
 func newEstimated(t *testing.T) *explained {
 	x := newSold(t)
-	x.level = quota.AdvancesLevel
 	x.charge.Estimate = true
 	return x
 }
@@ -82,7 +81,7 @@ func TestAdvance_CausesOnlyAShortRefusal(t *testing.T) {
 func TestAdvance_StaysInItsPeriod(t *testing.T) {
 	for cost, want := range map[int64]string{
 		30:  "03-01 04-01 30/1000, 04-01 05-01 800/1000",
-		950: "03-01 04-01 900/1000, 04-01 05-01 850/1000",
+		950: "03-01 04-01 950/1000, 04-01 05-01 800/1000",
 	} {
 		x := newEstimated(t)
 		march := x.take("a", 900)
@@ -91,14 +90,13 @@ func TestAdvance_StaysInItsPeriod(t *testing.T) {
 		x.wantInvoice("03-01 04-01 0/1000 open+0, 04-01 05-01 800/1000 open+0")
 		x.nodes["a"].Settle(x.now, march, cost)
 		x.wantInvoice(want)
-		x.wantLeft(200-max(cost-900, 0), "05-01")
+		x.wantLeft(200, "05-01")
 	}
 }
 
 // The node dies after its first Sync, which has a draw for April, but no room for the cost of March.
 func TestAdvance_KeepsItsPeriodOpenBehindOtherBookings(t *testing.T) {
 	x := newEstimated(t)
-	x.level = quota.WholeCostLevel
 	x.start("a", &File{ID: 100, Pages: []Page{NewPage(quota.MaxItems)}})
 	x.sync("a")
 	a := x.nodes["a"]
@@ -125,7 +123,6 @@ func TestAdvance_KeepsItsPeriodOpenBehindOtherBookings(t *testing.T) {
 
 func TestAdvance_ReportedAfterItsPeriodRefusesNothing(t *testing.T) {
 	x := newEstimated(t)
-	x.level = quota.WholeCostLevel
 	x.nodes["a"].Settle(x.now, x.take("a", 1), 1000)
 	x.goTo("04-01")
 	x.nodes["b"].Settle(x.now, x.take("b", 1), 1)
@@ -136,7 +133,6 @@ func TestAdvance_ReportedAfterItsPeriodRefusesNothing(t *testing.T) {
 
 func TestPeriods_AClosedOneTakesNoRefund(t *testing.T) {
 	x := newSold(t)
-	x.level = quota.WholeCostLevel
 	x.charge.Provisional = true
 	running := x.take("a", 5)
 	x.goTo("04-03")
@@ -147,7 +143,6 @@ func TestPeriods_AClosedOneTakesNoRefund(t *testing.T) {
 
 func TestAdvance_MovesWithASlidingWindow(t *testing.T) {
 	x := newExplained(t, rule.SlidingWindow)
-	x.level = quota.AdvancesLevel
 	x.charge.Estimate = true
 	x.take("a", 600)
 	x.now.Millis += explainedDay / 4
@@ -166,7 +161,6 @@ func TestAdvance_StaysCoveredAfterAHighCost(t *testing.T) {
 
 func TestPeriods_OnlyAdmittedRequestsNameThePlan(t *testing.T) {
 	x := newSold(t)
-	x.level = quota.AdvancesLevel
 	wantTerms := func(after, want string) {
 		t.Helper()
 		x.reportAll()
@@ -241,28 +235,26 @@ func TestAdvance_AllocatesNothing(t *testing.T) {
 }
 
 func TestBalance_AHoldOfAnEndedGrantBlocksNoOther(t *testing.T) {
-	// The grant of March covers all but 50 units of the hold. Older entries of the log reserve the whole hold.
-	for level, free := range map[uint64]int64{quota.TermsLevel: 50, quota.AdvancesLevel: 950} {
-		x := newSold(t)
-		x.level = level
-		name := quota.BalanceName{Organization: "org", Policy: "credits", By: quota.ByOrganization}
-		x.charge = rule.Charge{Quota: name.ID(), Rule: name.ID().Rule(0)}
-		march := &quota.NewGrant{Reference: "march", Amount: 900, ExpiresAt: x.now.Millis + 1000}
-		hold := &quota.Hold{Parts: []quota.HoldPart{{Item: quota.Item{Quota: name.ID(), Need: 950}}}}
-		x.commit(func(rules *quota.Rules) {
-			rules.ChangeBalance(&quota.BalanceChange{Name: name, Create: true}, 10)
-			rules.ChangeBalance(&quota.BalanceChange{Name: name, Grant: march}, 10)
-			rules.ChangeBalance(&quota.BalanceChange{Name: name, Grant: &quota.NewGrant{Reference: "paid", Amount: 1000}}, 10)
-			rules.ChangeHold(&quota.HoldChange{Organization: "org", TTL: quota.MaxTTL, Open: hold}, 10)
-		})
-		x.goTo("03-11")
-		x.wantReason("a", free+1, rule.ReasonHeld)
-		x.nodes["b"].Settle(x.now, &x.wantReason("b", free, 0).Charge, free)
-		x.reportAll()
-		x.commit(func(rules *quota.Rules) { rules.ChangeHold(&quota.HoldChange{Organization: "org", Cost: 950}, 10) })
-		if a := x.history().Record.Balance.Account; a.Spent != free+950 || a.Owed != 0 {
-			t.Errorf("level %d: %d is spent and %d owed, want %d and 0", level, a.Spent, a.Owed, free+950)
-		}
+	// The grant of March covers all but 50 units of the hold.
+	const free = 950
+	x := newSold(t)
+	name := quota.BalanceName{Organization: "org", Policy: "credits", By: quota.ByOrganization}
+	x.charge = rule.Charge{Quota: name.ID(), Rule: name.ID().Rule(0)}
+	march := &quota.NewGrant{Reference: "march", Amount: 900, ExpiresAt: x.now.Millis + 1000}
+	hold := &quota.Hold{Parts: []quota.HoldPart{{Item: quota.Item{Quota: name.ID(), Need: 950}}}}
+	x.commit(func(rules *quota.Rules) {
+		rules.ChangeBalance(&quota.BalanceChange{Name: name, Create: true}, 10)
+		rules.ChangeBalance(&quota.BalanceChange{Name: name, Grant: march}, 10)
+		rules.ChangeBalance(&quota.BalanceChange{Name: name, Grant: &quota.NewGrant{Reference: "paid", Amount: 1000}}, 10)
+		rules.ChangeHold(&quota.HoldChange{Organization: "org", TTL: quota.MaxTTL, Open: hold}, 10)
+	})
+	x.goTo("03-11")
+	x.wantReason("a", free+1, rule.ReasonHeld)
+	x.nodes["b"].Settle(x.now, &x.wantReason("b", free, 0).Charge, free)
+	x.reportAll()
+	x.commit(func(rules *quota.Rules) { rules.ChangeHold(&quota.HoldChange{Organization: "org", Cost: 950}, 10) })
+	if a := x.history().Record.Balance.Account; a.Spent != free+950 || a.Owed != 0 {
+		t.Errorf("%d is spent and %d owed, want %d and 0", a.Spent, a.Owed, free+950)
 	}
 }
 

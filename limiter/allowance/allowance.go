@@ -37,9 +37,8 @@ type Config struct {
 	File        File
 	// Journal has the bookings. If it is nil, they end with the process.
 	Journal *Journal
-	// Leaderless reports whether waiting for the log is pointless, and Level returns the cluster's level. They must not block, and may be nil.
+	// Leaderless reports whether waiting for the log is pointless. It must not block, and may be nil.
 	Leaderless func() bool
-	Level      func() uint64
 	// Read returns the value of a key as of the last entry that this node has applied, or nil.
 	Read func(key []byte) ([]byte, error)
 	// OtherQuotas returns how many records a quota's tenant has in its other organizations. It may be nil.

@@ -2,24 +2,19 @@ package allowance
 
 import (
 	"testing"
-
-	"sluice/limiter/quota"
 )
 
 func TestPeriods_BegunEarlyByAClock(t *testing.T) {
 	for name, tt := range map[string]struct {
-		level          uint64
 		ahead, invoice string
 		atOnce, later  string // the day of Book.PeriodEnded, before and after the next request
 	}{
-		"the next period":   {quota.PeriodEndLevel, "04-02", "03-01 04-01 300/1000, 04-01 05-01 15/1000", "04-01", "04-01"},
-		"the same period":   {quota.PeriodEndLevel, "03-31", "03-01 04-01 311/1000, 04-01 05-01 4/1000", "01-01", "01-01"},
-		"a much later one":  {quota.PeriodEndLevel, "09-02", "03-01 04-01 311/1000, 04-01 05-01 4/1000", "01-01", "04-01"},
-		"the earlier level": {quota.PeriodEndLevel - 1, "04-02", "03-01 04-01 311/1000, 04-01 05-01 4/1000", "01-01", "01-01"},
+		"the next period":  {"04-02", "03-01 04-01 300/1000, 04-01 05-01 15/1000", "04-01", "04-01"},
+		"the same period":  {"03-31", "03-01 04-01 311/1000, 04-01 05-01 4/1000", "01-01", "01-01"},
+		"a much later one": {"09-02", "03-01 04-01 311/1000, 04-01 05-01 4/1000", "01-01", "04-01"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			x := newSold(t)
-			x.level = tt.level
 			wantEnded := func(want string) {
 				t.Helper()
 				if got := dayOf(x.history().Book.PeriodEnded); got != want {
@@ -47,7 +42,6 @@ func TestPeriods_BegunEarlyByAClock(t *testing.T) {
 // A clock that was months ahead has ended a period that is not the present one. The status must not warn of it for months.
 func TestPeriods_DistantEndIsForgotten(t *testing.T) {
 	x := newSold(t)
-	x.level = quota.PeriodEndLevel
 	for _, day := range []string{"03-29", "09-29", "10-02"} {
 		x.goTo(day)
 		x.take("a", 1)

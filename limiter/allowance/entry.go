@@ -49,9 +49,6 @@ type entry struct {
 	carry, carryAtItem int64
 	// refunds wait to be added to the total refunded; see moveRefunds.
 	refunds []refund
-	// late waits to be sent as Item.Late. It arises only if the record was reset or deleted. A new process finds only the part
-	// of it that is in the totals of a dropped allowance. From quota.PeriodEndLevel on, bookings take its place.
-	late []quota.Units
 
 	// The last item.
 	sent     bool                            // the item is under way
@@ -90,7 +87,7 @@ func (e *entry) unreported() int64 {
 // dirty reports whether the node knows anything that the record lacks.
 func (e *entry) dirty() bool {
 	totalsChanged := e.spent != e.mine.Spent || e.refunded != e.mine.Refunded || e.advanced != e.mine.Held
-	unitsWait := e.carry > 0 || len(e.refunds) > 0 || len(e.late) > 0 || e.renewal.Rise.Units > 0
+	unitsWait := e.carry > 0 || len(e.refunds) > 0 || e.renewal.Rise.Units > 0
 	// What the node has left of the previous window would pay that window's debt.
 	paysDebt := e.renewal.Successor != 0 && e.record.Ended.Units < 0 && e.record.Ended.Part == e.renewal.Rise.Part
 	return totalsChanged || unitsWait || paysDebt || e.termsChanged()
@@ -311,25 +308,19 @@ func (e *entry) setCarry(units int64) {
 // addLate queues units that count in what a calendar period has served, but not against the limit. They are negative
 // for a refund. Other quotas have no periods, so their units are dropped.
 func (n *Node) addLate(e *entry, part, units int64) {
-	switch {
-	case units == 0 || !quota.HasPeriods(e.id):
-	case n.booksLate():
-		b := quota.Booking{Part: part, Units: units, PeriodOnly: true}
-		if ok := n.extendBooking(e, b, e.limit); !ok {
-			n.beginBooking(e, b, e.limit, nil)
-		}
-	default:
-		e.late = addUnits(e.late, part, units)
+	if units == 0 || !quota.HasPeriods(e.id) {
+		return
+	}
+	b := quota.Booking{Part: part, Units: units, PeriodOnly: true}
+	if ok := n.extendBooking(e, b, e.limit); !ok {
+		n.beginBooking(e, b, e.limit, nil)
 	}
 }
-
-// booksLate reports whether addLate makes bookings, which survive the process.
-func (n *Node) booksLate() bool { return n.Level != nil && n.Level() >= quota.PeriodEndLevel }
 
 // rewindFile lowers the file's totals of an allowance that is gone, if the rest is about to be booked. Call it first, so that a new
 // process cannot book the same units again.
 func (n *Node) rewindFile(e *entry, allowance uint64, spent, refunded int64) {
-	if allowance != 0 && e.fileRecord.words[wordAllowance] == allowance && n.booksLate() {
+	if allowance != 0 && e.fileRecord.words[wordAllowance] == allowance {
 		e.fileRecord.set(wordSpent, spent)
 		e.fileRecord.set(wordRefunded, refunded)
 	}

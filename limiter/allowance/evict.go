@@ -46,7 +46,7 @@ func (n *Node) idle(t rule.Instant, e *entry) bool {
 		return true // what a balance loses with a node is lost for good, so only quotas stay longer
 	}
 	// After a renewal, a customer who has not come back must not keep units for a whole period.
-	unusedInPart := n.drawsAhead() && e.usedAtMillis(t) < e.endOf(e.mine.Part-1)
+	unusedInPart := e.usedAtMillis(t) < e.endOf(e.mine.Part-1)
 	useless := e.room() == 0 || !n.current(e, t.Millis) || unusedInPart
 	tooMany := n.Len() >= keepBelow || n.spareRoom() < 0
 	return useless || tooMany

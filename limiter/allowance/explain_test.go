@@ -1,6 +1,7 @@
 package allowance
 
 import (
+	"bytes"
 	"maps"
 	"reflect"
 	"testing"
@@ -18,15 +19,15 @@ func (v version) Delete(key []byte)     { delete(v, string(key)) }
 
 // explained is one quota of 1,000 a day on the nodes a, b and c. A node applies the log only when it commits or catches up.
 type explained struct {
-	t       *testing.T
-	now     rule.Instant
-	charge  rule.Charge
-	newest  version
-	applied map[string]version
-	nodes   map[string]*Node
-	starts  uint64
-	level   uint64
-	notices []quota.Notice
+	t        *testing.T
+	now      rule.Instant
+	charge   rule.Charge
+	newest   version
+	applied  map[string]version
+	nodes    map[string]*Node
+	journals map[string]*memoryFile
+	starts   uint64
+	notices  []quota.Notice
 }
 
 const explainedDay = 86_400_000
@@ -35,7 +36,8 @@ func newExplained(t *testing.T, algorithm rule.Algorithm) *explained {
 	rl := rule.Rule{Limit: 1000, Window: explainedDay / 1000, Algorithm: algorithm}
 	x := &explained{
 		t: t, now: rule.Instant{Millis: 20_000 * explainedDay, Mono: 1}, newest: version{}, applied: map[string]version{}, nodes: map[string]*Node{},
-		charge: rule.Charge{Bucket: rule.BucketID{7}, Quota: rule.NewQuotaID("org", "day", rl, []byte("key")), Rule: rl},
+		journals: map[string]*memoryFile{},
+		charge:   rule.Charge{Bucket: rule.BucketID{7}, Quota: rule.NewQuotaID("org", "day", rl, []byte("key")), Rule: rl},
 	}
 	for _, name := range []string{"a", "b", "c"} {
 		x.start(name, nil)
@@ -49,11 +51,13 @@ func (x *explained) start(name string, file *File) {
 	x.starts++
 	if file == nil {
 		file = &File{ID: x.starts, Pages: []Page{NewPage(4)}}
+		x.journals[name] = new(memoryFile)
 	}
+	journal, _, err := OpenJournal(name, x.journals[name], bytes.Clone(x.journals[name].data))
+	x.must(err)
 	x.nodes[name] = NewNode(x.now, Config{
-		Node: name, Incarnation: x.starts, File: *file, Wake: func() {}, DrawWait: DefaultDrawWait, Allowance: DefaultAllowance,
+		Node: name, Incarnation: x.starts, File: *file, Journal: journal, Wake: func() {}, DrawWait: DefaultDrawWait, Allowance: DefaultAllowance,
 		MaxAllowances: 100, MaxQuotas: 100, Read: func(key []byte) ([]byte, error) { return x.applied[name].Get(key), nil },
-		Level: func() uint64 { return x.level },
 	})
 	x.applied[name] = x.newest
 	x.must(x.nodes[name].Reload(x.now))
@@ -70,7 +74,7 @@ func (x *explained) must(err error) {
 func (x *explained) commit(change func(*quota.Rules)) {
 	x.newest = maps.Clone(x.newest)
 	rules := quota.Open(x.newest, 0)
-	rules.SetLevel(x.level)
+	rules.SetLevel(quota.NewestLevel)
 	rules.Advance(x.now.Millis, rule.Forever)
 	change(rules)
 	x.notices = append(x.notices, rules.Notices()...)

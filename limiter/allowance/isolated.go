@@ -20,9 +20,6 @@ func (n *Node) isolated(t rule.Instant) bool {
 	return n.leaderless() || n.overdue(t, int64(MaxWait))
 }
 
-// mayBook reports whether the log takes bookings. Otherwise the units go into the entry's carry.
-func (n *Node) mayBook() bool { return n.Level != nil && n.Level() >= quota.BookingsLevel }
-
 // passIsolated admits a request without asking the log, and reports whether it has. That needs Config.Available, and
 // room in the node's share. A balance gets no share, because it must never be overspent.
 func (n *Node) passIsolated(t rule.Instant, e *entry, r *Request) (ok bool) {
@@ -41,7 +38,6 @@ func (n *Node) passIsolated(t rule.Instant, e *entry, r *Request) (ok bool) {
 	e.hold(r, w.Part, limit-w.Used()-advances, parts.End(parts.Last(w.Part))) // a booking does not say when in its part it was admitted
 	ticket := rule.TicketOf(&r.Charge)
 	ticket.Isolated = true
-	ticket.Booked = n.mayBook()
 	if !quota.Windowless(e.id) {
 		e.heldIsolated += r.Charge.Cost
 	}
@@ -147,7 +143,7 @@ func (sh *shard) addBooking(b *booking) {
 func (n *Node) fillBookings(t rule.Instant, s *quota.Sync) {
 	n.lastBooking = quota.BookingID{}
 	oldest := n.Journal.oldest(quota.MaxItems / 2)
-	if len(oldest) == 0 || !n.mayBook() {
+	if len(oldest) == 0 {
 		return
 	}
 	putOff := oldest[0].ID == n.firstBooking // the log did not take it the last time

@@ -178,7 +178,7 @@ func (e *entry) reportIsUrgent(free int64) bool {
 	refunds := e.refunded - e.mine.Refunded + max(e.mine.Held-e.advanced, 0)
 	refundDecides := refunds > 0 && 8*refunds > free
 	// An item has refunds and late units for only one part each, so these may need several items.
-	backlog := len(e.refunds) > 0 || len(e.late) > 0
+	backlog := len(e.refunds) > 0
 	return beyondAllowance || refundDecides || backlog || e.planChanged()
 }
 
@@ -306,10 +306,6 @@ func (e *entry) reportCounts(it *quota.Item) {
 	if e.dirty() && quota.HasPeriods(e.id) {
 		it.Rise = quota.Units{Part: e.mine.Part, Units: e.spent - e.mine.Spent}
 		it.RefundRise = e.refunded - e.mine.Refunded
-	}
-	if len(e.late) > 0 {
-		it.Late = e.late[0]
-		e.late = e.late[1:]
 	}
 }
 

@@ -24,17 +24,16 @@ type crowd struct {
 
 func newCrowd(t *testing.T, limit int64, maxAllowances int) *crowd {
 	c := &crowd{
-		version: version{}, t: t, now: rule.Instant{Millis: 20_000 * explainedDay, Mono: int64(time.Hour)}, level: quota.OffersLevel,
+		version: version{}, t: t, now: rule.Instant{Millis: 20_000 * explainedDay, Mono: int64(time.Hour)}, level: quota.NoticesLevel,
 		rule: rule.Rule{Limit: limit, Window: explainedDay / 1000, Algorithm: rule.FixedWindow},
 	}
 	for i := range 3 {
 		c.nodes = append(c.nodes, NewNode(c.now, Config{
 			Node: strconv.Itoa(i), Incarnation: 1, DrawWait: DefaultDrawWait, Allowance: DefaultAllowance,
 			MaxAllowances: maxAllowances, MaxQuotas: DefaultMaxQuotas,
-			File:  File{ID: 1, Grow: func() (Page, error) { return NewPage(64), nil }},
-			Read:  func(key []byte) ([]byte, error) { return c.Get(key), nil },
-			Level: func() uint64 { return c.level },
-			Wake:  func() {},
+			File: File{ID: 1, Grow: func() (Page, error) { return NewPage(64), nil }},
+			Read: func(key []byte) ([]byte, error) { return c.Get(key), nil },
+			Wake: func() {},
 		}))
 	}
 	c.pass(0)
@@ -133,15 +132,6 @@ func TestMany_OneRequestWaitsInEachPart(t *testing.T) {
 		c.now.Millis += int64(1-day) * explainedDay
 	}
 	c.wantAllReturned(600, 2)
-}
-
-func TestMany_NoOffersBelowTheLevel(t *testing.T) {
-	c := newCrowd(t, 100_000, DefaultMaxAllowances)
-	c.level = quota.OffersLevel - 1
-	c.round(200, 0)
-	if r := c.record(199); len(r.Allowances) != 1 {
-		t.Errorf("got %+v", r.Allowances)
-	}
 }
 
 func TestMany_NoOffersToASilentNode(t *testing.T) {

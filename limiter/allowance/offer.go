@@ -37,7 +37,7 @@ func (n *Node) countFirstDraw(t rule.Instant) {
 func (n *Node) announceOffers(t rule.Instant, s *quota.Sync) (due bool) {
 	// A node without entries is Idle, and promises to have no allowance; see removeIfDone.
 	wantsOffers := t.Mono < n.acceptUntil && n.Len() > 0 && !n.draining.Load()
-	if wantsOffers && n.Level != nil && n.Level() >= quota.OffersLevel {
+	if wantsOffers {
 		s.Accepts = uint64(min(max(n.spareRoom(), 0), quota.MaxOffers))
 	}
 	if n.taken > n.announced || s.Accepts > 0 {

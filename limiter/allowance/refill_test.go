@@ -16,9 +16,8 @@ var (
 
 // newRefilled returns a balance of 1,000 a month, a minute before April. The nodes a and b have about 10 units each, and a has not
 // reported 3 of the 4 that it has spent.
-func newRefilled(t *testing.T, level uint64) *explained {
+func newRefilled(t *testing.T) *explained {
 	x := newSold(t)
-	x.level = level
 	x.charge = rule.Charge{Quota: refilledName.ID(), Rule: refilledName.ID().Rule(0)}
 	x.changeBalance(&quota.BalanceChange{Create: true, Refill: &monthly, Dates: monthly.Dates(x.now.Millis)})
 	x.goToEve()
@@ -63,27 +62,25 @@ func (x *explained) wantStatement(spent, expired, inDoubt, remaining int64, name
 }
 
 func TestRefill_NoRequestWaits(t *testing.T) {
-	for level, wantWait := range map[uint64]bool{quota.RenewalsLevel: false, quota.RenewalsLevel - 1: true} {
-		x := newRefilled(t, level)
-		x.passMidnight()
-		if waited := x.pay("a", 2); waited != wantWait {
-			t.Errorf("level %d: the first request of April waits: %t, want %t", level, waited, wantWait)
-		}
-		x.wantStatement(7, 995, 0, 998, "a", "b")
-
-		// Now the log has brought the refill before b has renewed.
-		x.changeBalance(&quota.BalanceChange{Dates: monthly.Dates(x.now.Millis)})
-		x.catchUp("b")
-		if waited := x.pay("b", 4); waited != wantWait {
-			t.Errorf("level %d: the first request at b waits: %t, want %t", level, waited, wantWait)
-		}
-		x.reportAll()
-		x.wantStatement(11, 995, 0, 994)
+	x := newRefilled(t)
+	x.passMidnight()
+	if x.pay("a", 2) {
+		t.Error("the first request of April waits")
 	}
+	x.wantStatement(7, 995, 0, 998, "a", "b")
+
+	// Now the log has brought the refill before b has renewed.
+	x.changeBalance(&quota.BalanceChange{Dates: monthly.Dates(x.now.Millis)})
+	x.catchUp("b")
+	if x.pay("b", 4) {
+		t.Error("the first request at b waits")
+	}
+	x.reportAll()
+	x.wantStatement(11, 995, 0, 994)
 }
 
 func TestRefill_EachMonthPaysItsOwnAfterAKill(t *testing.T) {
-	x := newRefilled(t, quota.RenewalsLevel)
+	x := newRefilled(t)
 	x.passMidnight()
 	x.pay("a", 2)
 	x.goTo("05-02") // nothing changes the record in April
@@ -93,7 +90,7 @@ func TestRefill_EachMonthPaysItsOwnAfterAKill(t *testing.T) {
 }
 
 func TestRefill_RenewedUnitsAreNotGivenOutAgain(t *testing.T) {
-	x := newRefilled(t, quota.RenewalsLevel)
+	x := newRefilled(t)
 	x.passMidnight()
 	x.pay("a", 2)
 	x.changeBalance(&quota.BalanceChange{Dates: monthly.Dates(x.now.Millis)})
@@ -109,7 +106,7 @@ func TestRefill_RenewedUnitsAreNotGivenOutAgain(t *testing.T) {
 
 func TestRefill_ChangeBeforeMidnightHolds(t *testing.T) {
 	for _, amount := range []int64{0, 5} {
-		x := newRefilled(t, quota.RenewalsLevel)
+		x := newRefilled(t)
 		lower := quota.Refill{Amount: amount, Window: monthly.Window}
 		x.changeBalance(&quota.BalanceChange{NewRefill: x.history().Record.Balance.PlanRefill(lower, "", x.now.Millis)})
 		x.passMidnight()
@@ -118,12 +115,12 @@ func TestRefill_ChangeBeforeMidnightHolds(t *testing.T) {
 }
 
 func TestRefill_LateCancellationLeavesNoDebt(t *testing.T) {
-	x := newRefilled(t, quota.RenewalsLevel)
+	x := newRefilled(t)
 	cancel := &quota.BalanceChange{NewRefill: x.history().Record.Balance.PlanRefill(quota.Refill{}, "", x.now.Millis)}
 	x.passMidnight()
 	x.pay("a", 2)
-	if outcome := x.changeBalance(cancel); outcome != quota.Stale {
-		t.Errorf("a cancellation from before midnight gets %q, want %q", outcome, quota.Stale)
+	if outcome := x.changeBalance(cancel); outcome != quota.Short {
+		t.Errorf("a cancellation from before midnight gets %q, want %q", outcome, quota.Short)
 	}
 	x.reportAll()
 	x.wantStatement(7, 995, 0, 998)
@@ -131,7 +128,7 @@ func TestRefill_LateCancellationLeavesNoDebt(t *testing.T) {
 
 func TestRefill_LostNode(t *testing.T) {
 	for _, afterMidnight := range []bool{false, true} {
-		x := newRefilled(t, quota.RenewalsLevel)
+		x := newRefilled(t)
 		if afterMidnight {
 			x.passMidnight()
 		}
@@ -151,7 +148,7 @@ func TestRefill_LostNode(t *testing.T) {
 }
 
 func TestRefill_ARunningRequestOfMarchBlocksNothingOfApril(t *testing.T) {
-	x := newRefilled(t, quota.RenewalsLevel)
+	x := newRefilled(t)
 	x.take("a", 600)
 	x.passMidnight()
 	r := &Request{Charge: x.charge, Wake: make(chan struct{}, 1)}
@@ -165,20 +162,18 @@ func TestRefill_ARunningRequestOfMarchBlocksNothingOfApril(t *testing.T) {
 }
 
 func TestRefill_MarchPaysForItsRunningRequest(t *testing.T) {
-	for level, inApril := range map[uint64]int64{quota.ErasLevel: 0, quota.ErasLevel - 1: 300} {
-		x := newRefilled(t, level)
-		stream := x.take("a", 50)
-		x.passMidnight()
-		x.pay("a", 2)
-		x.nodes["a"].Settle(x.now, stream, 300)
-		x.kill("a")
-		x.reportAll()
-		x.wantStatement(307, 695+inApril, 0, 998-inApril)
-	}
+	x := newRefilled(t)
+	stream := x.take("a", 50)
+	x.passMidnight()
+	x.pay("a", 2)
+	x.nodes["a"].Settle(x.now, stream, 300)
+	x.kill("a")
+	x.reportAll()
+	x.wantStatement(307, 695, 0, 998)
 }
 
 func TestRefill_AprilPaysWhatMarchLacks(t *testing.T) {
-	x := newRefilled(t, quota.ErasLevel)
+	x := newRefilled(t)
 	stream := x.take("a", 50)
 	x.passMidnight()
 	x.pay("a", 2)
@@ -189,7 +184,7 @@ func TestRefill_AprilPaysWhatMarchLacks(t *testing.T) {
 
 // The purchased credits have admitted the first request. But they are free from May on, because April's refill covers its hold.
 func TestRefill_ARequestOverTwoEndsLeavesNoDebt(t *testing.T) {
-	x := newRefilled(t, quota.ErasLevel)
+	x := newRefilled(t)
 	x.changeBalance(&quota.BalanceChange{Grant: &quota.NewGrant{Reference: "paid", Amount: 500}})
 	x.catchUp("a")
 	x.pay("a", 990)

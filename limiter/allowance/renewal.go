@@ -30,9 +30,6 @@ type renewals struct {
 	renewalRecord fileRecord
 }
 
-// drawsAhead reports whether the log has the rules of quota.RenewalsLevel.
-func (n *Node) drawsAhead() bool { return n.Level != nil && n.Level() >= quota.RenewalsLevel }
-
 // usedAtMillis returns the time of the entry's last request, in Unix milliseconds.
 func (e *entry) usedAtMillis(t rule.Instant) int64 {
 	return t.Millis - (t.Mono-e.usedAt)/int64(time.Millisecond)
@@ -42,7 +39,7 @@ func (e *entry) usedAtMillis(t rule.Instant) int64 {
 func (n *Node) aheadSize(t rule.Instant, e *entry, w *quota.Tally, limit int64) int64 {
 	// A recall concerns only the present part. So a successor goes back only if that is its part, and the node could not renew.
 	overdue := e.successor != nil && e.successor.Part <= w.Part
-	if !n.drawsAhead() || overdue || n.draining.Load() || n.idle(t, e) {
+	if overdue || n.draining.Load() || n.idle(t, e) {
 		return 0
 	}
 	if e.successor == nil && !e.record.TakesSuccessor() {
@@ -75,7 +72,7 @@ func (n *Node) lacksSuccessor(t rule.Instant, e *entry) bool {
 // prepareRefill adds to the item of a balance what the log needs to let the allowance pass into the next refill.
 func (n *Node) prepareRefill(e *entry, it *quota.Item) {
 	b := e.record.Balance
-	if b == nil || b.Refill.Amount == 0 || !n.drawsAhead() {
+	if b == nil || b.Refill.Amount == 0 {
 		return
 	}
 	it.Ahead = int64(float64(e.record.Limit) * n.Allowance)

@@ -17,39 +17,35 @@ func (c *crowd) tick() {
 
 func TestRenewal_NoRequestWaitsAfterMidnight(t *testing.T) {
 	const customers = 60
-	for level, want := range map[uint64]uint64{quota.RenewalsLevel: 1, quota.RenewalsLevel - 1: customers} {
-		c := newCrowd(t, 10_000, DefaultMaxAllowances)
-		c.level = level
-		c.pass(12 * time.Hour)
-		for shift := range 3 {
-			c.round(customers, shift)
-		}
-		c.pass(12*time.Hour - 2*time.Minute)
-		var items int
-		c.onSync = func(s *quota.Sync) { items += len(s.Items) }
-		for shift := range 3 {
-			c.round(customers, shift)
-		}
-		for range 4 {
-			c.pass(20 * time.Second)
-		}
-		if level == quota.RenewalsLevel && items > 2*3*customers {
-			t.Errorf("%d requests before midnight cause %d items, want at most a draw and a report for each", 3*customers, items)
-		}
-
-		c.pass(time.Minute)
-		// The first request moves the log's time.
-		if cost := c.round(customers, 0); cost.Waits != want || cost.Syncs > 2*want {
-			t.Errorf("level %d: %d requests after midnight wait, with %d Syncs; want %d", level, cost.Waits, cost.Syncs, want)
-		}
-		c.wantAllReturned(customers, 1)
+	c := newCrowd(t, 10_000, DefaultMaxAllowances)
+	c.pass(12 * time.Hour)
+	for shift := range 3 {
+		c.round(customers, shift)
 	}
+	c.pass(12*time.Hour - 2*time.Minute)
+	var items int
+	c.onSync = func(s *quota.Sync) { items += len(s.Items) }
+	for shift := range 3 {
+		c.round(customers, shift)
+	}
+	for range 4 {
+		c.pass(20 * time.Second)
+	}
+	if items > 2*3*customers {
+		t.Errorf("%d requests before midnight cause %d items, want at most a draw and a report for each", 3*customers, items)
+	}
+
+	c.pass(time.Minute)
+	// The first request moves the log's time.
+	if cost := c.round(customers, 0); cost.Waits != 1 || cost.Syncs > 2 {
+		t.Errorf("%d requests after midnight wait, with %d Syncs; want 1", cost.Waits, cost.Syncs)
+	}
+	c.wantAllReturned(customers, 1)
 }
 
 func TestRenewal_ReportAtMidnightLeavesAnAllowance(t *testing.T) {
 	const customers = 60
 	c := newCrowd(t, 10_000, DefaultMaxAllowances)
-	c.level = quota.RenewalsLevel
 	c.pass(24*time.Hour - time.Minute)
 	c.round(customers, 0)
 	c.pass(time.Minute) // the first node builds its reports before the log's time has passed midnight
@@ -61,7 +57,6 @@ func TestRenewal_ReportAtMidnightLeavesAnAllowance(t *testing.T) {
 
 func TestRenewal_OffersHaveSuccessors(t *testing.T) {
 	c := newCrowd(t, 10_000, DefaultMaxAllowances)
-	c.level = quota.RenewalsLevel
 	c.pass(24*time.Hour - time.Second)
 	c.round(300, 0)
 	c.now.Millis += time.Minute.Milliseconds() // no routine item has been sent
@@ -72,7 +67,6 @@ func TestRenewal_OffersHaveSuccessors(t *testing.T) {
 
 func TestRenewal_QuietCustomerTiesUpNothing(t *testing.T) {
 	c := newCrowd(t, 10_000, DefaultMaxAllowances)
-	c.level = quota.RenewalsLevel
 	c.pass(22 * time.Hour)
 	c.round(2, 0)
 	for day := range 3 {
@@ -97,7 +91,6 @@ func TestRenewal_QuietCustomerTiesUpNothing(t *testing.T) {
 // newEve is newSold a minute before April. The nodes a and b have drawn ahead, and a has not reported 3 of its 4 units.
 func newEve(t *testing.T) *explained {
 	x := newSold(t)
-	x.level = quota.RenewalsLevel
 	x.goToEve()
 	x.take("a", 1)
 	x.take("b", 1)
@@ -179,7 +172,6 @@ func TestRenewal_LostNode(t *testing.T) {
 
 func TestRenewal_UsedUpQuota(t *testing.T) {
 	x := newSold(t)
-	x.level = quota.RenewalsLevel
 	x.take("a", 1000)
 	x.reportAll()
 	x.goToEve()
@@ -235,7 +227,6 @@ func TestRenewal_NewBillingDayPutsSuccessorsOff(t *testing.T) {
 // The status and the log say how many quotas a lost node has taken with it.
 func TestRenewal_SuccessorOfAUsedUpQuotaIsCounted(t *testing.T) {
 	x := newSold(t)
-	x.level = quota.RenewalsLevel
 	x.take("a", 1000)
 	x.reportAll()
 	x.goToEve()

@@ -386,7 +386,7 @@ func (n *Node) finish(t rule.Instant, r *Request, cost int64) (committed bool) {
 	}
 	if cost > 0 {
 		n.noteAdmission(t, sh, e, &r.Charge)
-		if (r.Charge.Estimate || r.Charge.Certain) && n.holdsAdvances() {
+		if r.Charge.Estimate || r.Charge.Certain {
 			e.countCertain(&r.Charge, cost)
 			n.holdAdvance(t, sh, e, &r.Charge)
 			return true
@@ -396,16 +396,13 @@ func (n *Node) finish(t rule.Instant, r *Request, cost int64) (committed bool) {
 	switch {
 	case cost == 0:
 		*ticket = rule.Ticket{} // nothing was spent, so a later Settle must refund nothing
-	case ticket.Booked:
+	case ticket.Isolated:
 		n.inDoubt.Add(uint64(cost))
 		n.addBooking(t, e, &r.Charge, quota.Booking{Part: admittedPart(ticket), Units: cost, Since: ticket.Since}, true)
 		if len(e.waiters) == 0 { // urgent items would pile up, and delay the first draws after the outage
 			sh.queueRoutine(t, e)
 			return true
 		}
-	case ticket.Isolated: // the cluster's level has no bookings
-		n.inDoubt.Add(uint64(cost))
-		e.setCarry(e.carry + cost)
 	case ticket.Since != e.record.Since || e.mine.ID == 0:
 		// The allowance that admitted the request is gone, as after a reset. The request must not use up the new limit.
 		n.addLate(e, admittedPart(ticket), cost)
@@ -515,13 +512,13 @@ func (n *Node) settleDifference(t rule.Instant, e *entry, c *rule.Charge, more i
 	lateRefund := more < 0 && n.Off.Keeps(quota.RefundNotAcrossReset)
 
 	switch {
-	case more < 0 && ticket.Booked: // bookings keep their order, so the refund cannot overtake its advance
+	case more < 0 && ticket.Isolated: // bookings keep their order, so the refund cannot overtake its advance
 		n.addBooking(t, e, c, quota.Booking{Part: admittedPart(ticket), Units: more, Since: ticket.Since}, false)
 	case renewed && (lateCost || lateRefund):
 		// What began before a reset must not count after it. A cost would use up the new limit, and a refund would
 		// erase what later requests have spent.
 		n.addLate(e, admittedPart(ticket), more)
-	case more > 0 && n.isolated(t) && n.mayBook():
+	case more > 0 && n.isolated(t):
 		// A booking names its part. Otherwise the period in which the outage ends would be billed for the cost.
 		part := n.presentPart(e, t.Millis)
 		n.addBooking(t, e, c, quota.Booking{Part: part, Units: more, Since: e.record.Since}, false)
@@ -531,9 +528,6 @@ func (n *Node) settleDifference(t rule.Instant, e *entry, c *rule.Charge, more i
 			e.low = true
 		}
 	case more > 0:
-		e.setCarry(e.carry + more)
-	case ticket.Isolated && e.carry+more >= 0 && admittedPart(ticket) >= n.presentPart(e, t.Millis):
-		// The advance went into the carry, so the refund comes out of it, unless the part of the advance has ended.
 		e.setCarry(e.carry + more)
 	default:
 		// The refund goes to the part of its advance. In the present part, it would let more than the limit pass.

@@ -60,7 +60,7 @@ func (n *Node) Next(t rule.Instant) *quota.Sync {
 		return nil
 	}
 	s := &quota.Sync{Incarnation: n.Incarnation, Number: n.number + 1, File: n.File.ID, At: n.book.Load().Time}
-	s.Books = n.Available && n.mayBook()
+	s.Books = n.Available
 	// The first Sync is empty. Until it is applied, the last Sync of the previous process could still return units.
 	first := n.number == 0
 	if !first {

@@ -21,11 +21,8 @@ type terms struct {
 	// refused is the cost of the last refused request that may cause a notice. refusalDue is true until an item has it.
 	refused      int64
 	refusalDue   bool
-	refusedUnder *quota.Label // the undated label of that request; nil below quota.AdvancesLevel
+	refusedUnder *quota.Label // the undated label of that request
 }
-
-// keepsTerms reports whether all nodes can read the fields that need quota.TermsLevel.
-func (n *Node) keepsTerms() bool { return n.Level != nil && n.Level() >= quota.TermsLevel }
 
 // longestRun is how long after the end of its part a provisional charge counts as running, in milliseconds.
 const longestRun = 24 * 60 * 60 * 1000
@@ -58,11 +55,6 @@ func (n *Node) noteTerms(t rule.Instant, sh *shard, e *entry, c *rule.Charge) {
 	e.noteBilling(c)
 	switch {
 	case c.Terms.Policy == nil, quota.Windowless(e.id): // these have no label
-	case !n.holdsAdvances():
-		// The log knows no undated labels, and the notice of a refusal needs its terms. Those of a settlement may be out of date.
-		if rule.TicketOf(c).Charged == 0 || e.record.Label == nil {
-			n.noteAdmission(t, sh, e, c)
-		}
 	case e.label == nil && e.record.Label == nil:
 		e.label = n.undatedLabel(c)
 		sh.queueRoutine(t, e)
@@ -103,9 +95,9 @@ func (n *Node) newLabel(t rule.Instant, c *rule.Charge) *quota.Label {
 // undatedLabel returns a label that replaces no other; see quota.Label.
 func (n *Node) undatedLabel(c *rule.Charge) *quota.Label { return n.newLabel(rule.Instant{}, c) }
 
-// lacksPlan reports whether a label should get the charge's plan. Below quota.TermsLevel, labels have no plan.
+// lacksPlan reports whether a label should get the charge's plan.
 func (n *Node) lacksPlan(l *quota.Label, c *rule.Charge) bool {
-	return l.Plan != c.Terms.Plan && n.keepsTerms()
+	return l.Plan != c.Terms.Plan
 }
 
 func (n *Node) setPlan(l *quota.Label, c *rule.Charge) {
@@ -121,10 +113,10 @@ func (n *Node) noteRefusal(t rule.Instant, e *entry, r *Request, w *quota.Tally)
 	if r.Total > r.Charge.Rule.Limit && !quota.IsBalance(e.id) {
 		return
 	}
-	if e.record.AwaitsRefusal(w, &r.Charge) && n.keepsTerms() {
+	if e.record.AwaitsRefusal(w, &r.Charge) {
 		e.refused = min(r.Total, quota.MaxUnits)
 		e.refusalDue = true
-		if n.holdsAdvances() && !quota.Windowless(e.id) && !e.refusedUnder.Describes(&r.Charge) {
+		if !quota.Windowless(e.id) && !e.refusedUnder.Describes(&r.Charge) {
 			e.refusedUnder = n.undatedLabel(&r.Charge)
 		}
 		n.shardOf(e.id).queueRoutine(t, e)
@@ -139,7 +131,7 @@ func (n *Node) reportTerms(e *entry, it *quota.Item) {
 
 	e.reportRefusal(it)
 
-	if e.admittedUnder > it.Limit && n.keepsTerms() {
+	if e.admittedUnder > it.Limit {
 		it.AdmittedUnder = e.admittedUnder
 	}
 	if e.carry == 0 { // otherwise the item that reports the carry needs that limit too

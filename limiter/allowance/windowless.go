@@ -208,9 +208,7 @@ func (n *Node) DoubtMissing(id quota.ID) bool {
 // NewHold returns the hold for the requests' charges, and sets their verdicts as [Node.PlanHold] does. outcome is the worst of them.
 func (n *Node) NewHold(t rule.Instant, parts []Request) (h *quota.Hold, outcome rule.Outcome) {
 	h = &quota.Hold{At: n.book.Load().Time, Parts: make([]quota.HoldPart, len(parts))}
-	if n.knowsDates() {
-		h.Now = t.Millis
-	}
+	h.Now = t.Millis
 	outcome = rule.Admitted
 	for i := range parts {
 		h.Parts[i], parts[i].Verdict = n.PlanHold(t, &parts[i].Charge, h.At)
@@ -218,9 +216,6 @@ func (n *Node) NewHold(t rule.Instant, parts []Request) (h *quota.Hold, outcome 
 	}
 	return h, outcome
 }
-
-// knowsDates reports whether the log has the rules of quota.DatesLevel.
-func (n *Node) knowsDates() bool { return n.Level != nil && n.Level() >= quota.DatesLevel }
 
 // PlanHold returns a charge as the part of a quota.Hold, with the dates for the Unix millisecond at. If the node's state
 // has too few free units for it, busy is the refusal to give once the caller has waited long enough. Otherwise busy is zero.
@@ -241,7 +236,7 @@ func (n *Node) PlanHold(t rule.Instant, c *rule.Charge, at int64) (part quota.Ho
 	// The log's time is old in a new or idle cluster. Dates move a record by one period at most, so the hold would be checked
 	// against a period that has ended. After an outage, the log would only send the hold back.
 	tooOld := quota.HasPeriods(e.id) && e.parts().At(t.Millis) > part.Item.Dates.Part+1
-	lags := n.knowsDates() && n.book.Load().Lags(t.Millis) && n.Off.Keeps(quota.AwaitLogTime)
+	lags := n.book.Load().Lags(t.Millis) && n.Off.Keeps(quota.AwaitLogTime)
 	if tooOld || lags {
 		n.needsTime.Store(true)
 		n.Wake()

@@ -208,15 +208,13 @@ func TestIdlePeriods_PayAQuotasDebtAtTheirOwnLimit(t *testing.T) {
 }
 
 func TestNotices_ComeWithASettlementAfterMidnight(t *testing.T) {
-	for level, want := range map[uint64]int{quota.NoticesLevel - 1: 0, quota.NoticesLevel: 2} {
-		withDebtor(t, level, "2027-01-31 23:59", calendar.Month, func(d debtor) {
-			id := quota.NewHoldID("seller", [16]byte{})
-			d.openHold(0, id, []quota.ID{d.quota}, 10, day, 0)
-			d.at("2027-02-01 00:01")
-			d.changeHold(1, quota.HoldChange{ID: id, Cost: 1000})
-			d.check(len(d.notices) == want, "level %d: got the notices %v, want %d", level, d.notices, want)
-		})
-	}
+	withDebtor(t, quota.NoticesLevel, "2027-01-31 23:59", calendar.Month, func(d debtor) {
+		id := quota.NewHoldID("seller", [16]byte{})
+		d.openHold(0, id, []quota.ID{d.quota}, 10, day, 0)
+		d.at("2027-02-01 00:01")
+		d.changeHold(1, quota.HoldChange{ID: id, Cost: 1000})
+		d.check(len(d.notices) == 2, "got the notices %v, want 2", d.notices)
+	})
 }
 
 func TestNotices_NameNoPreviousLimitAfterARestart(t *testing.T) {

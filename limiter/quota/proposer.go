@@ -8,8 +8,8 @@ import (
 // Proposers give their commands dates with this file. It reads the table of time zones, so the state machine must not use it.
 
 // settlementMargin is how far before the proposer's clock a settlement dates its quotas, in milliseconds. The log ignores dates
-// in its future, and can take one step from older ones. So the two clocks need not agree about the end of a period. From NoticesLevel
-// on, the dates of a period that begins within this margin follow, because a notice needs them.
+// in its future, and can take one step from older ones. So the two clocks need not agree about the end of a period. The dates
+// of a period that begins within this margin follow, because a notice needs them.
 const settlementMargin = 3600 * 1000
 
 // Proposer computes the dates for one attempt of a command. If the outcome is Short, the caller tries again with a new Proposer.
@@ -17,18 +17,14 @@ type Proposer struct {
 	// At is the time for which to plan the command.
 	At int64
 
-	read  func(key []byte) ([]byte, error)
-	level uint64
-	now   int64
+	read func(key []byte) ([]byte, error)
+	now  int64
 }
 
-// NewProposer returns a Proposer for a node's state, its cluster's level and its clock. again means that the previous attempt was
+// NewProposer returns a Proposer for a node's state and its clock. again means that the previous attempt was
 // Short. That attempt has moved the log's time, which then takes the place of the clock.
-func NewProposer(read func(key []byte) ([]byte, error), level uint64, now int64, again bool) (Proposer, error) {
-	p := Proposer{At: now, read: read, level: level, now: now}
-	if level < DatesLevel {
-		return p, nil
-	}
+func NewProposer(read func(key []byte) ([]byte, error), now int64, again bool) (Proposer, error) {
+	p := Proposer{At: now, read: read, now: now}
 	book, err := lookUp[Book](p, BookKey())
 	if err != nil {
 		return p, err
@@ -52,9 +48,6 @@ func lookUp[T any](p Proposer, key []byte) (*T, error) {
 func (p Proposer) DateBalance(c *BalanceChange, b *Balance) {
 	c.Name = b.Name
 	c.Dates = cmp.Or(c.Refill, &b.Refill).Dates(p.At)
-	if p.level < DatesLevel {
-		return
-	}
 	c.Now = p.now
 	if plan := c.NewRefill; plan != nil {
 		plan.Next = plan.New.Dates(plan.Until)
@@ -63,9 +56,6 @@ func (p Proposer) DateBalance(c *BalanceChange, b *Balance) {
 
 // DateHold completes the renewal or the settlement of h.
 func (p Proposer) DateHold(c *HoldChange, h *Hold) (err error) {
-	if p.level < DatesLevel {
-		return nil
-	}
 	c.Now = p.now
 	if c.Cost > 0 {
 		c.Dates, err = p.appendDates(nil, h)
@@ -75,9 +65,6 @@ func (p Proposer) DateHold(c *HoldChange, h *Hold) (err error) {
 
 // DateSweep adds the dates for the holds that cost something when they expire.
 func (p Proposer) DateSweep(c *Sweep) error {
-	if p.level < DatesLevel {
-		return nil
-	}
 	for _, id := range c.Holds {
 		h, err := lookUp[Hold](p, HoldKey(id))
 		if err == nil && h.ExpiryCost > 0 && len(c.Dates)+2*len(h.Parts) <= MaxItems {
@@ -114,7 +101,7 @@ func (p Proposer) appendDates(items []Item, h *Hold) ([]Item, error) {
 		if dates.Part > opening.Dates.Part || r.Cycle.Version > opening.Cycle.Version {
 			items = append(items, Item{Quota: id, Dates: dates, Cycle: r.Cycle})
 		}
-		if p.level >= NoticesLevel && dates.End <= p.now+settlementMargin {
+		if dates.End <= p.now+settlementMargin {
 			items = append(items, Item{Quota: id, Dates: parts.Dates(dates.End), Cycle: r.Cycle})
 		}
 	}

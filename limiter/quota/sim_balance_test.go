@@ -167,7 +167,7 @@ func (s *shop) grant() {
 // proposer returns the dates of a node whose clock has this error.
 func (s *shop) proposer(skew int64) quota.Proposer {
 	read := func(key []byte) ([]byte, error) { return s.log.Get(key), nil }
-	return must(quota.NewProposer(read, s.level, s.now+skew, false))
+	return must(quota.NewProposer(read, s.now+skew, false))
 }
 
 // dated completes a change of the balance, as a node would.

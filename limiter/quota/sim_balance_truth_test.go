@@ -93,7 +93,7 @@ func (s *shop) noteRefills() {
 			continue
 		}
 		if e := decoded[quota.Entry](s.log, s.log.last(), []byte(key)); e.Kind == quota.EntryRefilled {
-			s.granted[fmt.Sprint("period ", s.refill.Dates(e.Grant.ExpiresAt-1).From)] = pick(e.Grant.ExpiresAt <= e.At && s.level >= quota.DatesLevel, e.Amount, s.refill.Amount)
+			s.granted[fmt.Sprint("period ", s.refill.Dates(e.Grant.ExpiresAt-1).From)] = pick(e.Grant.ExpiresAt <= e.At, e.Amount, s.refill.Amount)
 		}
 	}
 }
@@ -135,7 +135,7 @@ func (s *shop) checkVerdict(n *node, c *call, p *charge, waited bool) {
 		c.admittedAt = n.applied
 		b := s.record(n.applied, credits).Balance
 		a := b.Account.Clone()
-		if at := s.log.book(n.applied).Time; b.RefillDue(at) && s.level >= quota.RenewalsLevel { // the node may have renewed
+		if at := s.log.book(n.applied).Time; b.RefillDue(at) { // the node may have renewed
 			a.Add(balance.Grant{Amount: s.refill.Amount, ExpiresAt: s.refill.Dates(b.RefilledUntil).Until})
 		}
 		a.Expire(pick(waited, 0, s.clock(n).Millis))
@@ -202,26 +202,20 @@ func (s *shop) checkCalm() {
 
 func (s *shop) checkLastUnit(remaining int64) {
 	n, r := oneOf(s.world, s.up()...), s.record(s.log.last(), credits)
-	least := remaining
-	for _, a := range r.Allowances { // below AdvancesLevel, a dead node's allowance from ended grants may block as much of the open ones
-		dead := !slices.ContainsFunc(s.up(), func(n *node) bool { return s.book().Holder(n.name).ID == a.Holder })
-		least -= pick(dead && a.Era < r.Era() && s.level < quota.AdvancesLevel, a.Out, 0)
+	if remaining > 0 {
+		reason := s.try(oneOf(s.world, s.up()...), s.newCall(remaining, credits))
+		s.check(reason == 0, "stranded: the last %d units get %v", remaining, reason)
 	}
-	if least > 0 {
-		reason := s.try(oneOf(s.world, s.up()...), s.newCall(least, credits))
-		s.check(reason == 0, "stranded: the last %d units get %v", least, reason)
-	}
-	tooMuch := remaining - max(least, 0) + 1
 	s.pause(1500 * time.Millisecond)
 	// A dead node's claim may have passed from a grant that is now used up to a revoked one. What that frees can be spent too.
-	if more := s.statement(s.up()).Remaining; more > 0 && s.level >= quota.AdvancesLevel {
+	if more := s.statement(s.up()).Remaining; more > 0 {
 		s.check(r.Balance.Account.HasEnded(), "wrong statement: %d remains after the last unit", more)
 		s.checkLastUnit(more)
 		return
 	}
 	before := n.Stats().Items
 	for range 10 {
-		reason := s.try(n, s.newCall(tooMuch, credits))
+		reason := s.try(n, s.newCall(1, credits))
 		s.check(reason == rule.ReasonBalance, "an empty balance gives %v", reason)
 	}
 	s.check(n.Stats().Items <= before+1, "a flood writes %d items", n.Stats().Items-before)

@@ -7,7 +7,7 @@ import (
 
 // keepsWholeCosts reports whether the whole cost of an estimate belongs to the window that has admitted it.
 func (w *world) keepsWholeCosts(q *subject) bool {
-	return w.level >= quota.WholeCostLevel && q.grid.Subwindows == 1
+	return q.grid.Subwindows == 1
 }
 
 // overdue reports whether a period has stopped waiting for a node's running requests.
@@ -24,7 +24,6 @@ func (w *world) servedIn(q *subject, part int64) int64 {
 // exceedAdvances lets requests cost far more than their advances, shortly before and after their window's end. Reports are delayed
 // over that end. Either the limit is lowered there, or nodes are killed. The next window gets only what exceeds the first one's limit.
 func (w *world) exceedAdvances(q *subject) {
-	w.level = max(w.level, quota.WholeCostLevel)
 	limit, part, lowers := 200+w.Int64N(2000), q.grid.At(w.now)+1, w.one(2)
 	q.limit = limit
 	w.goTo(q.grid.End(part) - 1000)
@@ -98,7 +97,6 @@ func (w *world) watchClosing(q *subject, part int64) {
 
 // outlastPeriod ends requests one by one, before and after their period has stopped waiting for them.
 func (w *world) outlastPeriod(q *subject) {
-	w.level = max(w.level, quota.WholeCostLevel)
 	for !quota.HasPeriods(q.id) {
 		q = w.addSubject("customer")
 	}

@@ -18,7 +18,7 @@ func withStaleLeaders(w *world) {
 		return
 	}
 	w.onTick = append(w.onTick, func() {
-		if w.level >= quota.PeriodEndLevel && w.one(20) {
+		if w.one(20) {
 			*oneOf(w, &w.uncheckedUntil, &w.horizonStuckUntil) = w.ticks + w.IntN(30)
 		}
 	})
@@ -26,7 +26,7 @@ func withStaleLeaders(w *world) {
 
 // runEnd plays one event at the end of a window. No counts are lost and all clocks are right, so the final figures must be exact.
 func runEnd(w *world) {
-	w.level, w.calm, w.wild, w.wildLeader, w.fooled = max(w.highestLevel(), quota.PeriodEndLevel), true, false, false, false
+	w.level, w.calm, w.wild, w.wildLeader, w.fooled = w.highestLevel(), true, false, false, false
 	for _, n := range w.nodes {
 		n.skew = 0
 	}

@@ -15,7 +15,7 @@ type ending struct {
 
 func runEras(w *world) {
 	s := &ending{seller: &seller{shop: newShop(w)}, amount: oneOf[int64](w, 10_000, 100_000)}
-	w.level, w.wild, w.wildLeader, w.fooled = max(w.highestLevel(), quota.ErasLevel), false, false, false
+	w.level, w.wild, w.wildLeader, w.fooled = w.highestLevel(), false, false, false
 	w.onPoll, w.onCommit = append(w.onPoll, s.poll), append(w.onCommit, s.noteEnd)
 	s.openGrants()
 	for callEvery := 1 + w.IntN(12); w.now < s.at+80*tickMillis; s.step() {

@@ -55,7 +55,6 @@ type world struct {
 	leaderSkew      int64
 	noMajorityUntil int
 	calm            bool
-	hadOldRules     bool // the log has an entry below quota.PeriodEndLevel
 	renewed         bool // a node has reported a renewal
 	upgrading       bool // the ledgers have counted before, and not all records have their reports
 
@@ -105,6 +104,7 @@ func newWorld(random *rand.Rand, isShop bool, off quota.Safeguards, logf func(st
 		Lease: simLease,
 	}
 	w.config.Many = w.loss % 2 // half of the schedules have offers and gathered refills
+	w.level = quota.NoticesLevel
 	if !w.config.Available {
 		w.level = w.highestLevel()
 	}
@@ -125,21 +125,10 @@ func newWorld(random *rand.Rand, isShop bool, off quota.Safeguards, logf func(st
 	return w
 }
 
-// highestLevel returns the level that the cluster has or reaches. Some schedules stay with the rules of an earlier release.
+// highestLevel returns the level that the cluster has or reaches. Some schedules stay with the rules of the previous release.
 func (w *world) highestLevel() uint64 {
-	switch w.delay % 10 {
-	case 0:
-		return quota.TermsLevel
-	case 5:
-		return quota.AdvancesLevel
-	case 7:
-		return quota.RenewalsLevel
-	case 3:
-		return quota.PeriodEndLevel
-	case 9:
-		return quota.WholeCostLevel
-	case 1:
-		return quota.ErasLevel
+	if w.delay%2 == 1 {
+		return quota.NoticesLevel
 	}
 	return quota.NewestLevel
 }

@@ -137,7 +137,6 @@ func (w *world) commit(apply func(*quota.Rules)) {
 	h.changed = append(h.changed, nil)
 	rules := quota.Open(h, w.off)
 	rules.SetLevel(w.level)
-	w.hadOldRules = w.hadOldRules || w.level < quota.PeriodEndLevel
 	unchecked := !w.calm && w.ticks < w.uncheckedUntil && h.stamp != 0
 	h.stamp = pick(unchecked, h.stamp, stamp)
 	rules.Advance(h.stamp, h.horizon)

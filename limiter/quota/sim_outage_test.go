@@ -10,7 +10,7 @@ import (
 
 func init() { features = append(features, withOutage) }
 
-// withOutage cuts all nodes off for a long time, if they serve without a leader. Some clusters reach the level for bookings late.
+// withOutage cuts all nodes off for a long time, if they serve without a leader. Some clusters reach their level late.
 func withOutage(w *world) {
 	if !w.config.Available {
 		return
@@ -74,7 +74,7 @@ func (j *journal) lose(from int) {
 func (w *world) connectJournal(n *node, c *allowance.Config) {
 	opened, damaged, err := allowance.OpenJournal(n.name, &n.journal, n.journal.data)
 	w.check(!damaged && err == nil, "false alarm: the journal of %s is damaged: %v", n.name, err)
-	c.Journal, c.Level = opened, func() uint64 { return w.level }
+	c.Journal = opened
 	c.Leaderless = func() bool { return n.cut && w.delay%2 == 0 }
 }
 
@@ -88,7 +88,7 @@ func (w *world) cutPower(n *node) {
 // committed adds an admission to the truth about bookings. Its period is certain unless the node's clock is ahead of the leader's.
 func (w *world) committed(n *node, c *charge, ticket rule.Ticket) {
 	c.advance.committed = true
-	if ticket.Booked {
+	if ticket.Isolated {
 		n.journal.note(c.advance)
 		if part := ticket.Charged - 1; !w.wildLeader && part <= c.subject.grid.At(w.now-maxSkew) {
 			c.advance.period = part

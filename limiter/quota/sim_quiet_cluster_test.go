@@ -126,7 +126,7 @@ func (c *quietCluster) start(i int) {
 	n.incarnation++
 	n.Node = allowance.NewNode(c.clock(i), allowance.Config{
 		Node: fmt.Sprint("n", i), Incarnation: n.incarnation, File: n.file.File, Read: c.read, Wake: func() {},
-		Level: func() uint64 { return c.level }, DrawWait: allowance.DefaultDrawWait, Lease: allowance.DefaultLease,
+		DrawWait: allowance.DefaultDrawWait, Lease: allowance.DefaultLease,
 		Allowance: 0.1, MaxAllowances: 16, MaxQuotas: 4, Off: c.off,
 	})
 	succeed(n.Reload(c.clock(i)))
@@ -235,7 +235,7 @@ func (c *quietCluster) restart(n int) {
 }
 
 func (c *quietCluster) proposer(n int, again bool) quota.Proposer {
-	return must(quota.NewProposer(c.read, c.level, c.clock(n).Millis, again))
+	return must(quota.NewProposer(c.read, c.clock(n).Millis, again))
 }
 
 // changeBalance proposes a change at a node. Unless refill is nil, the balance gets that refill.
@@ -311,7 +311,7 @@ func (c *quietCluster) sweep() {
 	_, id := quota.ParseDueKey([]byte(key))
 	c.trace("the leader sweeps hold %d", id[8])
 	s := &quota.Sweep{Holds: []quota.HoldID{id}}
-	succeed(must(quota.NewProposer(c.read, c.level, c.logClock(), false)).DateSweep(s))
+	succeed(must(quota.NewProposer(c.read, c.logClock(), false)).DateSweep(s))
 	c.commit(func(rules *quota.Rules) quota.Outcome {
 		succeed(rules.Sweep(s))
 		return quota.Done

@@ -59,10 +59,8 @@ func TestSimulator_QuietClusterNeedsEachRule(t *testing.T) {
 			t.Errorf("no history needs the rule that %s", name)
 		}
 	}
-	for _, level := range []uint64{quota.DatesLevel - 1, quota.NoticesLevel - 1} {
-		if seed, _ := search(200, func(w *world) { compareQuiet(w, level) }, 0); seed == 0 {
-			t.Errorf("no history differs under the rules of level %d", level)
-		}
+	if seed, _ := search(200, func(w *world) { compareQuiet(w, quota.NoticesLevel-1) }, 0); seed == 0 {
+		t.Error("no history differs under the rules that 0.14.0 has for notices")
 	}
 }
 

@@ -94,8 +94,6 @@ func withCoverChecked(w *world) {
 // countRenewals notes the renewals in a Sync.
 func (w *world) countRenewals(s *quota.Sync) {
 	for _, it := range s.Items {
-		w.check(w.level >= quota.RenewalsLevel || it.Ahead == 0, "an item draws ahead at level %d", w.level)
-		w.check(w.level >= quota.RenewalsLevel || it.NextRefill == nil, "an item has the next refill at level %d", w.level)
 		if it.Renewal.Successor == 0 {
 			continue
 		}

@@ -125,7 +125,7 @@ func (w *world) step(n *node, r *request) bool {
 			w.trace("%s commits %d of %s", n.name, c.Charge.Cost, c.subject.name)
 			w.check(n.Commit(t, &c.Request), "charge lost: Commit has failed")
 			ticket := *rule.TicketOf(&c.Charge)
-			if c.Charge.Estimate && w.level >= quota.AdvancesLevel {
+			if c.Charge.Estimate {
 				c.advance.runs = true
 				c.advance.estimate = c.Charge.Cost
 				c.advance.heldIn = ticket.Charged - 1
@@ -188,9 +188,8 @@ func (w *world) settle(n *node, c *charge) {
 		c.advance.runs = false
 		present := max(w.log.record(n.applied, c.subject).Part, c.subject.grid.At(n.Book().Time)) // the node may have renewed
 		c.advance.outlived = c.advance.heldIn < c.subject.grid.First(present)
-		c.advance.dropped = c.advance.outlived && w.level < quota.PeriodEndLevel
 		c.advance.units = min(c.cost, c.Charge.Cost)
-		ticket.Booked = n.AdmittedInDoubt() > inDoubt // otherwise an allowance has paid
+		ticket.Isolated = n.AdmittedInDoubt() > inDoubt // otherwise an allowance has paid
 		w.committed(n, c, ticket)
 		if more <= 0 {
 			return

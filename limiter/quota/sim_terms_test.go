@@ -143,7 +143,7 @@ func (s *seller) rest() {
 func (s *seller) checkFigures() {
 	b, got := s.balance(), s.statement(s.up())
 	s.check(got.Spent == s.spent[credits], "charge lost: %d was spent, and the statement is %+v", s.spent[credits], got)
-	if s.estimates() && s.level >= quota.AdvancesLevel {
+	if s.estimates() {
 		billed := s.record(s.log.last(), yearly).Period.Served
 		s.check(billed == s.spent[yearly], "wrong invoice: the period has %d, and the calls have cost %d", billed, s.spent[yearly])
 	}
@@ -180,9 +180,7 @@ func (s *seller) checkNotices() {
 	s.check(s.try(s.nodes[0], s.newCall(1, yearly)) == 0, "false 429 under a new plan")
 	s.recount()
 	s.notices, s.lows = nil, nil
-	if s.level >= quota.AdvancesLevel {
-		s.terms.Plan = "cancelled" // it admits nothing, so no period may name it
-	}
+	s.terms.Plan = "cancelled" // it admits nothing, so no period may name it
 	for range 2 {
 		for _, n := range s.nodes {
 			s.check(s.try(n, s.newCall(s.yearLimit, yearly)) == rule.ReasonUsedUp, "over: the quota is not used up")

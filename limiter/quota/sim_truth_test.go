@@ -48,7 +48,6 @@ type event struct {
 	estimate, heldIn int64
 	runs             bool
 	// outlived means that the cost became known after the estimate's window had ended. It may be owed then, like an overage.
-	// dropped means that this happened below quota.PeriodEndLevel, where such a cost does not count against the limit.
 	outlived, dropped bool
 }
 
@@ -86,7 +85,7 @@ func (q *subject) least(era int, last int64) int64 {
 			if e.booked && e.kind == overage && e.part < q.grid.First(last) { // the log may have forgotten what its window has spent
 				return false
 			}
-			if e.kind == doubt || e.dropped {
+			if e.kind == doubt {
 				return false
 			}
 			uncovered := e.kind == overage || e.outlived // no allowance is in doubt for these units if their file is lost
@@ -336,7 +335,7 @@ func (w *world) checkPeriods(q *subject) {
 	// Below quota.PeriodEndLevel, the counts of a deleted allowance end with their process. From then on, they do so only if the record
 	// was deleted after a reset, and the node was down until then.
 	wasReset := len(q.resets) > 0
-	forgets := pick(w.hadOldRules, wasReset || q.deleted, wasReset && q.deleted)
+	forgets := wasReset && q.deleted
 	reported := func(e *event) bool {
 		forgotten := forgets && e.process != nil && e.process.killed && !e.booked
 		return !e.file.lost && !forgotten

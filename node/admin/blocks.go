@@ -158,28 +158,17 @@ func blockEvent(r *http.Request, networks []netip.Prefix, b state.Block, remove 
 // propose stores or removes the blocks of networks, and returns their number. all says what to do, and has the block of the first network.
 func (s *Blocks) propose(r *http.Request, networks []netip.Prefix, all state.SetBlocks) (int64, error) {
 	s.Cluster.CatchUpToRead()
-	b, remove, level := all.Block, all.Remove, s.View.Level()
+	b, remove := all.Block, all.Remove
 	all.Networks = state.PackNetworks(networks)
 	all.Audit = blockEvent(r, networks, b, remove)
-	all.OnlyExtend = all.OnlyExtend && level >= state.Level7 // a daily list must still work during an upgrade
 	if s.ClockConfirmed() {
 		all.PruneAt = b.CreatedAt
 	}
-	cmd, most := state.Command(all), state.MaxListedBlocks
-	if len(networks) == 1 && level < state.LevelOf(state.TypeSetBlocks) { // this must work during an upgrade
-		cmd, most = state.SetBlock{Block: b, Remove: remove, PruneAt: all.PruneAt, Audit: all.Audit}, state.MaxBlocks
-	}
-	need := state.LevelOf(cmd.CommandType())
-	if level < state.Level7 && !s.fitsBelowLevel7(networks, &all) {
-		need = state.Level7
-	}
-	result, err := s.step(r.Context(), cmd, need)
+	result, err := s.step(r.Context(), all)
 	for err == nil && result.Outcome == state.OutcomeMore {
-		result, err = s.step(r.Context(), cmd, need)
+		result, err = s.step(r.Context(), all)
 	}
 	switch {
-	case err == nil && cmd.CommandType() == state.TypeSetBlock: // it does not count
-		return 1, nil
 	case err == nil:
 		return int64(result.Count), nil
 	case cluster.RefusedWith(err, state.CodeNotFound):
@@ -190,7 +179,7 @@ func (s *Blocks) propose(r *http.Request, networks []netip.Prefix, all state.Set
 		return 0, web.NewProblem(http.StatusNotFound, "not_found", "there is no block of "+what+"; `sluice block list` shows the blocks")
 	case cluster.RefusedWith(err, state.CodeConflict):
 		return 0, web.NewProblem(http.StatusConflict, "conflict",
-			fmt.Sprintf("at most %d networks can be blocked, so nothing has changed: replace some by a larger one", most))
+			fmt.Sprintf("at most %d networks can be blocked, so nothing has changed: replace some by a larger one", state.MaxListedBlocks))
 	}
 	if p, listed := web.ProblemOf(err); listed {
 		return 0, p
@@ -198,39 +187,8 @@ func (s *Blocks) propose(r *http.Request, networks []netip.Prefix, all state.Set
 	return 0, err
 }
 
-// step proposes a command that needs a level.
-func (s *Blocks) step(ctx context.Context, cmd state.Command, level uint64) (state.Result, error) {
+func (s *Blocks) step(ctx context.Context, cmd state.SetBlocks) (state.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, blockTimeout)
 	defer cancel()
-	ctx, err := cluster.AtLevel(ctx, state.Actor{Operator: true}, s.View.Level(), level)
-	if err != nil {
-		return state.Result{}, err
-	}
 	return s.Cluster.Propose(ctx, cmd)
-}
-
-// fitsBelowLevel7 reports whether c fits into one transaction with a note in each block, and with the removal of all expired
-// blocks. Otherwise it would stop the members that run an earlier release.
-func (s *Blocks) fitsBelowLevel7(networks []netip.Prefix, c *state.SetBlocks) bool {
-	const (
-		maxBytes, maxChanges      = 2_490_000, 26_000 // a little less than a transaction holds
-		deletionBytes, blockBytes = 13, 42            // beside the texts
-	)
-	blocks, err := s.View.Blocks()
-	size, changes := 0, len(networks)
-	for _, b := range blocks {
-		if !b.HoldsAt(c.PruneAt) {
-			size += deletionBytes + len(b.Network)
-			changes++
-		}
-	}
-	for _, network := range networks {
-		text := len(network.String())
-		if c.Remove {
-			size += deletionBytes + text
-		} else {
-			size += blockBytes + 2*text + len(c.Block.Note)
-		}
-	}
-	return err == nil && size <= maxBytes && changes <= maxChanges
 }

@@ -32,7 +32,7 @@ func (a *Server) outOfReach(buckets []policy.SubjectBucket) (notes []string) {
 			continue
 		}
 		for _, f := range account.Of(b.Rule) {
-			if f.Reason == limiter.ReasonSilent || !account.Restorable {
+			if f.Reason == limiter.ReasonSilent {
 				notes = append(notes, fmt.Sprintf("%s: %s", cmp.Or(b.Policy, "the bucket"), missingShare(f, b.Rule, names).Detail))
 			}
 		}

@@ -278,9 +278,9 @@ func (sv *Service) Restore(ctx context.Context, by operator.Operator, options Re
 	case options.Replace == "" && (restored.Lost != nil || restored.SettingsConflicts != nil):
 		return nil, askToConfirm(restored)
 	}
-	// The guard of the level would ask only after the leadership has moved. A new cluster is at level 1, and has no way back to keep.
+	// The guard of the level would ask only after the leadership has moved.
 	have := sv.fsm.Level()
-	if options.KeepLevel && have > state.Level1 && have < contents.Level {
+	if options.KeepLevel && have >= state.Floor && have < contents.Level {
 		return nil, cluster.AskBeforeRise(have, contents.Level)
 	}
 	if len(restored.DifferingSettings) > 0 {

@@ -166,7 +166,7 @@ func TestRestore_TellsOfARaisedLevel_Long(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r := withBackup(startHooked(t, 3, state.Level14), 1)
+			r := withBackup(startHooked(t, 3, state.Floor), 1)
 			r.backup = withBackup(startHooked(t, 1, state.Level), 1).backup
 			r.level.Store(state.Level)
 			for i := range r.Members {
@@ -183,58 +183,6 @@ func TestRestore_TellsOfARaisedLevel_Long(t *testing.T) {
 			}
 		})
 	}
-}
-
-// Below level 15, the leader has the backup before any follower. Whoever is elected next decides about it.
-func TestRestore_AtLevel14LosesItsLeader_Long(t *testing.T) {
-	longtest.Skip(t)
-	t.Parallel()
-	begin := func(t *testing.T) (r restorable, leader int) {
-		t.Parallel()
-		r = withBackup(startHooked(t, 3, state.Level14), 1)
-		leader, followers := r.Leader(), r.Followers()
-		installed, alone := make(chan struct{}), make(chan struct{})
-		r.dropped.Store(new(func(int) {
-			r.dropped.Store(nil)
-			close(installed)
-			<-alone
-		}))
-		answer := make(chan string, 1)
-		go func() { answer <- r.restore(r.Members[leader]) }()
-		await(t, "the leader's snapshot", installed)
-		for _, i := range followers {
-			r.Stop(i)
-		}
-		close(alone)
-		wantWords(t, await(t, "the answer", answer), web.OutcomeUnknown)
-		return r, leader
-	}
-	t.Run("elected again", func(t *testing.T) {
-		r, leader := begin(t)
-		for _, i := range []int{(leader + 1) % 3, (leader + 2) % 3} {
-			r.Start(i)
-			r.WaitReady()
-		}
-		r.wantRestored(true)
-	})
-	t.Run("outvoted", func(t *testing.T) {
-		r, leader := begin(t)
-		id := r.Members[leader].Node.ID()
-		r.Stop(leader)
-		r.startLast(leader)
-		nodetest.WaitFor(t, "the status to name the node and the cure", func() error {
-			status := send("GET", nodetest.AdminURL(r.Members[(leader+1)%3])+"/cluster", "", nil)
-			if !strings.Contains(status, "run `sluice cluster remove "+id+"`, move its data directory aside") {
-				return errors.New(status)
-			}
-			return nil
-		})
-		if status := nodetest.Verify(t, r.Members[leader], "203.0.113.1"); status != http.StatusServiceUnavailable {
-			t.Errorf("the node with the backup answers %d, want 503", status)
-		}
-		r.Stop(leader)
-		r.wantRestored(false)
-	})
 }
 
 func TestRestore_FailsIfTheMembersChange_Long(t *testing.T) {

@@ -37,8 +37,6 @@ type hookedCluster struct {
 	level  atomic.Uint64 // the highest that a node knows if it starts now
 	spaces nodetest.Spaces
 	logs   sync.Map // the node.LogStore of each member
-	// dropped is called before a member drops its whole log, as it does after Raft's own restore. It may hold nil.
-	dropped atomic.Pointer[func(member int)]
 }
 
 type hookedLog struct {
@@ -55,13 +53,6 @@ func (l hookedLog) StoreLogs(entries []*raft.Log) error {
 		return (*hook)(l.member, entries, store)
 	}
 	return store()
-}
-
-func (l hookedLog) DeleteRange(first, last uint64) error {
-	if dropped := l.cluster.dropped.Load(); dropped != nil {
-		(*dropped)(l.member)
-	}
-	return l.LogStore.DeleteRange(first, last)
 }
 
 var sharedKey = secret.Secret(secret.New())

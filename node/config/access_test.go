@@ -129,25 +129,6 @@ func TestAccess_UnknownRouteOfANodesFileIsAWarning(t *testing.T) {
 	}
 }
 
-func TestAccess_Level(t *testing.T) {
-	t.Parallel()
-	const rule = "[[routes]]\npath = '/a'\n[[routes.rules]]\nmethods = ['*']\n"
-	for text, want := range map[string]uint64{
-		ciIssuer + rule:                                   1,
-		ciIssuer + "routes = ['*']":                       11,
-		ciIssuer + "routes.ci = ['*']":                    11,
-		ciIssuer + "[auth.issuers.routes]\nci = ['*']":    11,
-		routeRequiring("a", "{ iss = 'sluice' }"):         11,
-		rule + "require.iss = 'sluice'":                   11,
-		rule + "[routes.rules.require]\niss = 'sluice'":   11,
-		rule + "[[routes.rules.require]]\niss = 'sluice'": 11,
-	} {
-		if got := mustOverlay(t, Default(), text).Level(); got != want {
-			t.Errorf("%s\ngot level %d, want %d", text, got, want)
-		}
-	}
-}
-
 // What `settings show` and `config show` print must mean the same when it is read again.
 func TestAccess_ShownSettingsMeanTheSame(t *testing.T) {
 	t.Parallel()

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"sluice/limiter"
-	"sluice/raftfsm/state"
 )
 
 func TestAddressSettings(t *testing.T) {
@@ -15,13 +14,12 @@ func TestAddressSettings(t *testing.T) {
 		text         string
 		registration limiter.Rule
 		prefix       int
-		level        uint64
 	}{
-		{"limits.anonymous.limit = 5", limiter.Rule{}, 64, state.Level1},
-		{"limits.ipv6_prefix = 56", limiter.Rule{}, 56, state.Level8},
-		{"limits.registration.limit = 0", limiter.Rule{Window: 60, Algorithm: limiter.SlidingWindow}, 64, state.Level8},
-		{"[limits.registration]\nwindow = '1h'", limiter.Rule{Limit: 10, Window: 3600, Algorithm: limiter.SlidingWindow}, 64, state.Level8},
-		{"limits.registration = { limit = 3, algorithm = 'token_bucket' }", limiter.Rule{Limit: 3, Window: 60, Algorithm: limiter.TokenBucket, Burst: 3}, 64, state.Level8},
+		{"limits.anonymous.limit = 5", limiter.Rule{}, 64},
+		{"limits.ipv6_prefix = 56", limiter.Rule{}, 56},
+		{"limits.registration.limit = 0", limiter.Rule{Window: 60, Algorithm: limiter.SlidingWindow}, 64},
+		{"[limits.registration]\nwindow = '1h'", limiter.Rule{Limit: 10, Window: 3600, Algorithm: limiter.SlidingWindow}, 64},
+		{"limits.registration = { limit = 3, algorithm = 'token_bucket' }", limiter.Rule{Limit: 3, Window: 60, Algorithm: limiter.TokenBucket, Burst: 3}, 64},
 	} {
 		live, _ := documentOf(t, base, c.text)
 		got, err := live.Config.apiLimits()
@@ -33,9 +31,6 @@ func TestAddressSettings(t *testing.T) {
 		}
 		if got.IPv6Prefix != c.prefix {
 			t.Errorf("%s: the prefix is %d, want %d", c.text, got.IPv6Prefix, c.prefix)
-		}
-		if live.Level() != c.level {
-			t.Errorf("%s needs level %d, want %d", c.text, live.Level(), c.level)
 		}
 	}
 	for _, text := range []string{"limits.ipv6_prefix = 0", "limits.ipv6_prefix = 31", "limits.ipv6_prefix = 129", "limits.registration.window = '0s'"} {

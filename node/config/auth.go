@@ -30,9 +30,9 @@ type AuthConfig struct {
 	SigningAlgorithm  string            `toml:"signing_algorithm"`
 	SigningRotation   tomlfile.Duration `toml:"signing_rotation"`
 	MaxSessions       int               `toml:"max_sessions"`
-	MaxAccountBytes   int64             `toml:"max_account_bytes"`      // 0: the default
-	Registration      string            `toml:"registration" level:"6"` // "closed" (default) or "open"
-	Invitations       *bool             `toml:"invitations"`            // nil: in all organizations but sellers
+	MaxAccountBytes   int64             `toml:"max_account_bytes"` // 0: the default
+	Registration      string            `toml:"registration"`      // "closed" (default) or "open"
+	Invitations       *bool             `toml:"invitations"`       // nil: in all organizations but sellers
 	CookieSessions    bool              `toml:"cookie_sessions"`
 	AuditRetention    tomlfile.Duration `toml:"audit_retention"`
 	KeyPrefix         string            `toml:"key_prefix"`
@@ -50,7 +50,7 @@ type AuthConfig struct {
 	// RequireVerifiedEmail has a default that depends on [mail]. Load applies it.
 	RequireVerifiedEmail bool `toml:"require_verified_email"`
 	// Issuers are the other issuers whose tokens are accepted.
-	Issuers []issuers.Entry `toml:"issuers" level:"1"`
+	Issuers []issuers.Entry `toml:"issuers"`
 }
 
 // Argon2Config holds the parameters of new password hashes and the size of the hashing queue.

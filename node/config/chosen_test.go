@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"sluice/node/internal/finding"
+	"sluice/raftfsm/state"
 )
 
 func TestSettings_LimitsThatARouteChooses(t *testing.T) {
@@ -70,8 +71,8 @@ func TestSettings_LimitsThatARouteChooses(t *testing.T) {
 			}
 			continue
 		}
-		if live.Level() != 8 {
-			t.Errorf("%s\nneeds level %d, want 8", test.text, live.Level())
+		if live.Level() != state.Floor {
+			t.Errorf("%s\nneeds level %d, want the floor", test.text, live.Level())
 		}
 		notes := strings.Join(append(finding.Texts(live.Config.chosenFindings()), finding.Texts(live.Config.basicLimitFindings())...), "\n")
 		if !strings.Contains(notes, test.note) || (notes == "") != (test.note == "") {
@@ -104,19 +105,15 @@ func TestPolicies_ByAClaim(t *testing.T) {
 	const issuer = "[[auth.issuers]]\nissuer = 'https://a.example'\naudience = 'api'\nheaders = { X-Auth-Client = 'cid', X-Team = 'team' }\n"
 	for _, test := range []struct {
 		rest  string
-		level uint64
 		notes int
 	}{
-		{"by = ['header:X-Auth-Client']\nlayers = ['user']", 11, 0},
-		{"by = ['header:x_auth_client']", 11, 1},
-		{"by = ['header:X-Team']\nlayers = ['user']", 8, 0},
+		{"by = ['header:X-Auth-Client']\nlayers = ['user']", 0},
+		{"by = ['header:x_auth_client']", 1},
+		{"by = ['header:X-Team']\nlayers = ['user']", 0},
 	} {
 		live, err := Default().WithSettings("s.toml", issuer+openRoute+"[[limits.policies]]\nname = 'p'\nlimit = 9\nwindow = '1m'\n"+test.rest)
 		if err != nil {
 			t.Fatal(err)
-		}
-		if got := live.Level(); got != test.level {
-			t.Errorf("%s: got level %d, want %d", test.rest, got, test.level)
 		}
 		if got := finding.Texts(live.Config.chosenFindings()); len(got) != test.notes {
 			t.Errorf("%s: got the notes %q, want %d", test.rest, got, test.notes)

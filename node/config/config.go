@@ -109,9 +109,9 @@ type Config struct {
 	Limits     LimitsConfig          `toml:"limits"`
 	Auth       AuthConfig            `toml:"auth"`
 	OAuth      trust.OAuthConfig     `toml:"oauth"`
-	Plans      map[string]RuleConfig `toml:"plans" level:"1"`
+	Plans      map[string]RuleConfig `toml:"plans"`
 	Scopes     ScopesConfig          `toml:"scopes"`
-	Routes     []routes.Entry        `toml:"routes" level:"1"`
+	Routes     []routes.Entry        `toml:"routes"`
 	Membership MembershipConfig      `toml:"membership"`
 	Webhooks   []webhook.Entry       `toml:"webhooks"`
 	// IdentityHeaders names the headers that identify the caller to applications.

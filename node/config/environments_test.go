@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"sluice/raftfsm/state"
 )
 
 func TestEnvironments(t *testing.T) {
@@ -25,8 +27,8 @@ func TestEnvironments(t *testing.T) {
 		rule + "environments = ['test']\nanonymous = true":                           "routes[0].rules[0].environments: admits only test keys",
 	} {
 		switch live, err := Default().WithSettings("settings", text); {
-		case problem == "" && (err != nil || live.Level() != 5):
-			t.Errorf("%q: level %d, %v; want level 5", text, live.Level(), err)
+		case problem == "" && (err != nil || live.Level() != state.Floor):
+			t.Errorf("%q: level %d, %v; want the floor", text, live.Level(), err)
 		case problem != "" && (err == nil || !strings.Contains(err.Error(), problem)):
 			t.Errorf("%q: %v, want %s", text, err, problem)
 		}

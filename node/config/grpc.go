@@ -15,16 +15,16 @@ type GubernatorConfig struct {
 
 // DescriptorConfig is one [[limits.descriptors]] entry: which policy counts descriptors of Envoy's rate-limit service.
 type DescriptorConfig struct {
-	Domain    string                  `toml:"domain" level:"1"`
-	Entries   []DescriptorEntryConfig `toml:"entries" level:"1"`
-	Policy    string                  `toml:"policy" level:"1"`
-	Unlimited bool                    `toml:"unlimited" level:"1"` // in place of a policy
+	Domain    string                  `toml:"domain"`
+	Entries   []DescriptorEntryConfig `toml:"entries"`
+	Policy    string                  `toml:"policy"`
+	Unlimited bool                    `toml:"unlimited"` // in place of a policy
 }
 
 // DescriptorEntryConfig is a part of a descriptor. An empty Value matches anything, and a trailing * matches a prefix.
 type DescriptorEntryConfig struct {
-	Key   string `toml:"key" level:"1"`
-	Value string `toml:"value" level:"1"`
+	Key   string `toml:"key"`
+	Value string `toml:"value"`
 }
 
 // maxDescriptorRules bounds limits.descriptors; a tree of them is looked up, so that many cost no more than few.

@@ -3,21 +3,15 @@ package config
 import (
 	"strings"
 	"testing"
-
-	"sluice/node/config/routes"
-	"sluice/raftfsm/state"
 )
 
 func TestLoadConfig_HostsWithUnderscores(t *testing.T) {
 	t.Parallel()
-	cfg, err := Load(write(t, minimal), append(secretVariables(),
+	_, err := Load(write(t, minimal), append(secretVariables(),
 		"SLUICE_JOIN=tasks.shop_sluice:7100", "SLUICE_PEER__ADVERTISE=shop_sluice_1", "SLUICE_API_HOSTS=shop_sluice",
 		`SLUICE_ROUTES=[{ name = "app", host = "shop_api", path = "/", upstream = "http://shop_app", rules = [{ methods = ["*"] }] }]`))
 	if err != nil {
 		t.Fatal(err)
-	}
-	if got := routes.ValuesLevel(cfg.Routes); got != state.Level7 {
-		t.Errorf("the route needs level %d, want 7", got)
 	}
 }
 

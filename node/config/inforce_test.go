@@ -3,6 +3,8 @@ package config
 import (
 	"strings"
 	"testing"
+
+	"sluice/raftfsm/state"
 )
 
 const richFile = liveFile + `
@@ -97,8 +99,8 @@ func TestDocument_HasWhatWasSet(t *testing.T) {
 		}
 	}
 	edited, _ := documentOf(t, base, text+"[[routes]]\npath = '/more'\nrules = [{ methods = ['GET'] }]\n")
-	if len(edited.Config.Routes) != 2 || edited.Level() != 1 {
-		t.Errorf("after adding a route: %d routes at level %d, want 2 at level 1", len(edited.Config.Routes), edited.Level())
+	if len(edited.Config.Routes) != 2 || edited.Level() != state.Floor {
+		t.Errorf("after adding a route: %d routes at level %d, want 2 at the floor", len(edited.Config.Routes), edited.Level())
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"sluice/node/internal/finding"
+	"sluice/raftfsm/state"
 )
 
 // strangerFindings returns the findings of settings about issuers that serve strangers too.
@@ -132,10 +133,10 @@ func TestJWKS_AnUnusableKeyKeepsItsSubject(t *testing.T) {
 	}
 }
 
-func TestJWKS_PEMNeedsLevel12(t *testing.T) {
+func TestJWKS_TakesPEM(t *testing.T) {
 	t.Parallel()
 	const key = "-----BEGIN PUBLIC KEY-----\nMCowBQYDK2VwAyEAKbfGFdjW3A+q51TnxOscTkFfumNVAtcmbtosHwwtgWs=\n-----END PUBLIC KEY-----"
-	if got := mustOverlay(t, Default(), pastedKeys(key)).Level(); got != 12 {
-		t.Errorf("got level %d, want 12", got)
+	if got := mustOverlay(t, Default(), pastedKeys(key)).Level(); got != state.Floor {
+		t.Errorf("got level %d, want the floor", got)
 	}
 }

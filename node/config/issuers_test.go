@@ -78,10 +78,11 @@ func TestIssuers_Problems(t *testing.T) {
 func TestIssuers_ExamplesOfThePage(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/identify/issuers.md")
-	if err != nil {
-		t.Fatal(err)
+	providers, providersErr := os.ReadFile("../../docs/reference/providers.md")
+	if err != nil || providersErr != nil {
+		t.Fatal(err, providersErr)
 	}
-	text := strings.ReplaceAll(string(page), "/etc/sluice/introspection.secret", write(t, "a secret of a client\n"))
+	text := strings.ReplaceAll(string(page)+string(providers), "/etc/sluice/introspection.secret", write(t, "a secret of a client\n"))
 	text = strings.ReplaceAll(text, "/var/run/secrets/kubernetes.io/serviceaccount/token", write(t, "token\n"))
 	for _, block := range regexp.MustCompile("(?s)```toml\n(.*?)```").FindAllStringSubmatch(text, -1) {
 		if strings.Contains(block[1], `parent = "app"`) { // the reader's file has that route

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"sluice/raftfsm/state"
 )
 
 // publicJWK is the example of RFC 8037.
@@ -21,8 +23,8 @@ func TestJWKS_AsPeoplePasteIt(t *testing.T) {
 		with(`"d": null, "k": "", "oth": [], "x5c": ["a\/b"]`), `{"keys": [` + with(`"use": "enc"`) + "," + publicJWK + "]}",
 	} {
 		live, err := Default().WithSettings("s.toml", pastedKeys(text))
-		if err != nil || live.Level() != 11 {
-			t.Errorf("%s: got level %d and %v, want level 11", text, live.Level(), err)
+		if err != nil || live.Level() != state.Floor {
+			t.Errorf("%s: got level %d and %v, want the floor", text, live.Level(), err)
 		}
 	}
 	for text, want := range map[string]string{

@@ -21,14 +21,14 @@ import (
 
 // LimitsConfig holds the policies by layer and the settings of the ledger and of quotas.
 type LimitsConfig struct {
-	Anonymous    RuleConfig         `toml:"anonymous" level:"1"`
-	APIKey       RuleConfig         `toml:"api_key" level:"1"`
-	User         RuleConfig         `toml:"user" level:"1"`
-	Documents    RuleConfig         `toml:"documents" level:"1"`
-	SignIn       RuleConfig         `toml:"sign_in" level:"1"` // left out: 100 a minute, or Anonymous if that lets more through
-	Policies     []PolicyConfig     `toml:"policies" level:"1"`
-	Descriptors  []DescriptorConfig `toml:"descriptors" level:"1"`
-	KeyCeiling   KeyCeilingConfig   `toml:"key_ceiling" level:"1"`
+	Anonymous    RuleConfig         `toml:"anonymous"`
+	APIKey       RuleConfig         `toml:"api_key"`
+	User         RuleConfig         `toml:"user"`
+	Documents    RuleConfig         `toml:"documents"`
+	SignIn       RuleConfig         `toml:"sign_in"` // left out: 100 a minute, or Anonymous if that lets more through
+	Policies     []PolicyConfig     `toml:"policies"`
+	Descriptors  []DescriptorConfig `toml:"descriptors"`
+	KeyCeiling   KeyCeilingConfig   `toml:"key_ceiling"`
 	OnIsolation  string             `toml:"on_isolation"` // "strict" (default) or "available"
 	MaxClockSkew tomlfile.Duration  `toml:"max_clock_skew"`
 	Lease        tomlfile.Duration  `toml:"lease"`      // how far ahead of the leader's clock the horizon is set
@@ -37,11 +37,11 @@ type LimitsConfig struct {
 	DebugHeader  bool               `toml:"debug_header"` // responses say whether their decision waited for a message
 
 	// ExemptNetworks are addresses and CIDR prefixes that spend no limit by address at routes.
-	ExemptNetworks []string `toml:"exempt_networks" level:"6"`
+	ExemptNetworks []string `toml:"exempt_networks"`
 	// Registration is zero if registrations spend Anonymous.
-	Registration RuleConfig `toml:"registration" level:"8"`
+	Registration RuleConfig `toml:"registration"`
 	// IPv6Prefix is the length of the IPv6 networks that count as one address. A program may leave it 0 for the default.
-	IPv6Prefix int `toml:"ipv6_prefix" level:"8"`
+	IPv6Prefix int `toml:"ipv6_prefix"`
 
 	DrawWait      tomlfile.Duration `toml:"draw_wait"`      // how long a request waits for other nodes to return units of a quota
 	Allowance     float64           `toml:"allowance"`      // the largest part of a quota that one node draws ahead
@@ -51,14 +51,14 @@ type LimitsConfig struct {
 
 // RuleConfig is one limit.
 type RuleConfig struct {
-	Limit     int64             `toml:"limit" level:"1"`
-	Window    tomlfile.Duration `toml:"window" level:"1"`
-	Algorithm string            `toml:"algorithm" level:"1"`           // "sliding_window", "fixed_window" or "token_bucket"; in a policy also "balance" or "slots"
-	Burst     int64             `toml:"burst" level:"1"`               // capacity, for token buckets only; 0: Limit
-	TimeZone  string            `toml:"time_zone" level:"4,nonempty"`  // of a calendar window; "": UTC
-	AnchorDay int64             `toml:"anchor_day" level:"4,nonempty"` // on which a week or month begins; 0: the first
+	Limit     int64             `toml:"limit"`
+	Window    tomlfile.Duration `toml:"window"`
+	Algorithm string            `toml:"algorithm"`  // "sliding_window", "fixed_window" or "token_bucket"; in a policy also "balance" or "slots"
+	Burst     int64             `toml:"burst"`      // capacity, for token buckets only; 0: Limit
+	TimeZone  string            `toml:"time_zone"`  // of a calendar window; "": UTC
+	AnchorDay int64             `toml:"anchor_day"` // on which a week or month begins; 0: the first
 	// OriginalName is the first name of a renamed plan or policy, or "".
-	OriginalName string `toml:"original_name" level:"6"`
+	OriginalName string `toml:"original_name"`
 }
 
 func defaultLimits() LimitsConfig {

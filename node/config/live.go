@@ -66,9 +66,6 @@ type LiveSettings struct {
 	Config   Config
 	Sections []string // that the document sets, in the order in which they are shown
 
-	extendedDurations bool // the document has a duration such as "90d" or "hour"
-	// besideConfig is true if the document has a relative path that earlier releases would not find.
-	besideConfig  bool
 	relativePaths []Finding // see pathFindings
 }
 
@@ -166,7 +163,7 @@ func (c Config) readSettings(source, text string, kept, templates bool) (live Li
 	set.SetDocument(document)
 	routes.Inherit(next.Routes, next.origins)
 	next.fillEntries()
-	live.besideConfig, live.relativePaths = next.resolveLive(sections)
+	live.relativePaths = next.resolveLive(sections)
 	if !templates && slices.Contains(sections, "routes") {
 		for i := range next.Routes {
 			next.Routes[i].KeepLiteral()
@@ -204,7 +201,7 @@ func (c Config) readSettings(source, text string, kept, templates bool) (live Li
 			problems = append(problems, m)
 		}
 	}
-	live.Config, live.Sections, live.extendedDurations = next, sections, set.ExtendedDurations()
+	live.Config, live.Sections = next, sections
 	return live, problems
 }
 

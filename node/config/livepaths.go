@@ -11,10 +11,9 @@ import (
 
 // resolveLive makes the relative paths in these sections absolute. They start at the configuration's directory, as those in the node's
 // file do. Releases up to 0.9.0 read them from the working directory, so a file that exists there stays in use, with a note.
-// besideConfig is true if such a release would not find one of the files.
-func (c *Config) resolveLive(sections []string) (besideConfig bool, found []Finding) {
+func (c *Config) resolveLive(sections []string) (found []Finding) {
 	if c.origins.File() == "" {
-		return false, nil
+		return nil
 	}
 	c.eachPath(func(key string, path *string) {
 		if *path == "" || filepath.IsAbs(*path) || !inSections(key, sections) {
@@ -26,9 +25,7 @@ func (c *Config) resolveLive(sections []string) (besideConfig bool, found []Find
 			return // the working directory is gone, and the check of the file says so
 		}
 		switch file, err := os.Stat(working); {
-		case err != nil:
-			*path, besideConfig = proper, true
-		case isFile(proper, file):
+		case err != nil, isFile(proper, file):
 			*path = proper
 		default:
 			*path = working
@@ -36,7 +33,7 @@ func (c *Config) resolveLive(sections []string) (besideConfig bool, found []Find
 				"a node that starts elsewhere looks for %s, and refuses all requests without it;", key, working, proper), "write the absolute path"))
 		}
 	})
-	return besideConfig, found
+	return found
 }
 
 // isFile reports whether path leads to the file.

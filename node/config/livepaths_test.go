@@ -7,8 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"sluice/raftfsm/state"
 )
 
 func writeFile(t *testing.T, path, text string) {
@@ -34,13 +32,12 @@ func TestSettings_RelativePaths(t *testing.T) {
 	}
 	for _, test := range []struct {
 		name, workDir, wantDir string
-		level10                bool
 	}{
-		{"proper.crt", elsewhere, beside, true},
-		{"proper.crt", beside, beside, false},
-		{"working.crt", elsewhere, elsewhere, false},
-		{"both.crt", elsewhere, elsewhere, false},
-		{"working.crt", t.TempDir(), "", false},
+		{"proper.crt", elsewhere, beside},
+		{"proper.crt", beside, beside},
+		{"working.crt", elsewhere, elsewhere},
+		{"both.crt", elsewhere, elsewhere},
+		{"working.crt", t.TempDir(), ""},
 	} {
 		text := strings.ReplaceAll(`routes = [{ path = "/a", upstream = "https://a.example", upstream_ca_file = "FILE", rules = [{ methods = ["*"] }] }]
 			auth.issuers = [{ issuer = "https://a.example", audience = "a", ca_file = "FILE" }]`, "FILE", test.name)
@@ -57,8 +54,8 @@ func TestSettings_RelativePaths(t *testing.T) {
 		}
 		want, warns := filepath.Join(test.wantDir, test.name), test.wantDir == elsewhere
 		route, issuer := live.Config.Routes[0].UpstreamCAFile, live.Config.Auth.Issuers[0].CAFile
-		if route != want || issuer != want || (len(live.PathNotes()) == 2) != warns || (live.Level() == state.Level10) != test.level10 {
-			t.Errorf("%+v: got %s and %s, level %d, notes %q", test, route, issuer, live.Level(), live.PathNotes())
+		if route != want || issuer != want || (len(live.PathNotes()) == 2) != warns {
+			t.Errorf("%+v: got %s and %s, notes %q", test, route, issuer, live.PathNotes())
 		}
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"sluice/raftfsm/state"
 )
 
 func TestOriginalName(t *testing.T) {
@@ -29,8 +31,8 @@ func TestOriginalName(t *testing.T) {
 		switch live, err := base.WithSettings("settings", test.text); {
 		case (err != nil) != (test.problem != ""), !strings.Contains(fmt.Sprint(err), test.problem):
 			t.Errorf("%s: got %v, want %q", test.text, err, test.problem)
-		case err == nil && live.Level() != 6:
-			t.Errorf("%s needs level %d, want 6", test.text, live.Level())
+		case err == nil && live.Level() != state.Floor:
+			t.Errorf("%s needs level %d, want the floor", test.text, live.Level())
 		}
 	}
 }

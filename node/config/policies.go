@@ -17,35 +17,35 @@ import (
 
 // PolicyConfig is one [[limits.policies]] entry: a limit on top of the layers' own.
 type PolicyConfig struct {
-	Name         string   `toml:"name" level:"1"`
-	By           []string `toml:"by" level:"1"`           // "address", "key", "user", "organization", "route" and so on; see policyDimensions
-	Layers       []string `toml:"layers" level:"1"`       // "anonymous", "api_key", "user"; empty: all
-	Routes       []string `toml:"routes" level:"1"`       // names of [[routes]]; empty: all requests
-	Plans        []string `toml:"plans" level:"1"`        // names of [plans], or "none"; empty: all
-	Environments []string `toml:"environments" level:"5"` // "live", "test"; empty: both
-	Methods      []string `toml:"methods" level:"5"`      // in capitals; empty: all
+	Name         string   `toml:"name"`
+	By           []string `toml:"by"`           // "address", "key", "user", "organization", "route" and so on; see policyDimensions
+	Layers       []string `toml:"layers"`       // "anonymous", "api_key", "user"; empty: all
+	Routes       []string `toml:"routes"`       // names of [[routes]]; empty: all requests
+	Plans        []string `toml:"plans"`        // names of [plans], or "none"; empty: all
+	Environments []string `toml:"environments"` // "live", "test"; empty: both
+	Methods      []string `toml:"methods"`      // in capitals; empty: all
 	// When has the values that a request must have, by a choice such as "json:params.name".
 	When map[string]tomlfile.Scalars `toml:"when" level:"16"`
 	RuleConfig
-	PlanLimits map[string]int64 `toml:"plan_limits" level:"5"` // in place of Limit, by the name of the plan
-	Refund     []string         `toml:"refund" level:"5"`      // statuses of the upstream or the gateway, such as "5xx"
-	NotifyAt   []int64          `toml:"notify_at" level:"5"`   // percentages of a quota
-	LowAt      int64            `toml:"low_at" level:"5"`      // the default of new balances; 0: none
-	Shadow     bool             `toml:"shadow" level:"1"`      // evaluated, counted and logged, never enforced
+	PlanLimits map[string]int64 `toml:"plan_limits"` // in place of Limit, by the name of the plan
+	Refund     []string         `toml:"refund"`      // statuses of the upstream or the gateway, such as "5xx"
+	NotifyAt   []int64          `toml:"notify_at"`   // percentages of a quota
+	LowAt      int64            `toml:"low_at"`      // the default of new balances; 0: none
+	Shadow     bool             `toml:"shadow"`      // evaluated, counted and logged, never enforced
 
-	TokenPrices *TokenPrices `toml:"token_prices" level:"13"` // nil: none
+	TokenPrices *TokenPrices `toml:"token_prices"` // nil: none
 	// Where the answers of the routes state what a request has cost, and the cost of an answer that does not.
-	CostHeader  string   `toml:"cost_header" level:"4,nonempty"`
-	CostFields  []string `toml:"cost_fields" level:"4,nonempty"`
-	CostDefault int64    `toml:"cost_default" level:"4,nonempty"`
+	CostHeader  string   `toml:"cost_header"`
+	CostFields  []string `toml:"cost_fields"`
+	CostDefault int64    `toml:"cost_default"`
 	// CostPerMillion has a price for each of CostFields.
-	CostPerMillion []int64 `toml:"cost_per_million" level:"5"`
-	CostPerEvent   int64   `toml:"cost_per_event" level:"8"`  // in a stream without a final cost; 0: none
-	Hold           int64   `toml:"hold" level:"5"`            // the advance on such a cost; 0: the route's cost
-	HoldPerKiB     int64   `toml:"hold_per_kib" level:"5"`    // added to the advance for each KiB of the body
-	Charge         string  `toml:"charge" level:"4,nonempty"` // when Envoy sends a descriptor's hits: "before", "after", or "" if that is not known
+	CostPerMillion []int64 `toml:"cost_per_million"`
+	CostPerEvent   int64   `toml:"cost_per_event"` // in a stream without a final cost; 0: none
+	Hold           int64   `toml:"hold"`           // the advance on such a cost; 0: the route's cost
+	HoldPerKiB     int64   `toml:"hold_per_kib"`   // added to the advance for each KiB of the body
+	Charge         string  `toml:"charge"`         // when Envoy sends a descriptor's hits: "before", "after", or "" if that is not known
 
-	Prices []PriceConfig `toml:"prices" level:"6"` // by route and tag; the first row that matches applies
+	Prices []PriceConfig `toml:"prices"` // by route and tag; the first row that matches applies
 }
 
 // namedPolicy is a limit of the configuration, with its key.

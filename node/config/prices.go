@@ -17,16 +17,16 @@ import (
 
 // PriceConfig is one row of a policy's prices. What it leaves out comes from the policy.
 type PriceConfig struct {
-	Routes         []string `toml:"routes" level:"6"` // names of [[routes]]; empty: all of the policy's
-	Tags           []string `toml:"tags" level:"6"`   // a * at the end makes a prefix; empty: all requests
-	Cost           *int64   `toml:"cost" level:"6"`   // a fixed price, which may be 0; nil: none
-	CostFields     []string `toml:"cost_fields" level:"6"`
-	CostPerMillion []int64  `toml:"cost_per_million" level:"6"`
-	CostDefault    int64    `toml:"cost_default" level:"6"`
-	CostPerEvent   int64    `toml:"cost_per_event" level:"8"`
-	Hold           int64    `toml:"hold" level:"6"`
+	Routes         []string `toml:"routes"` // names of [[routes]]; empty: all of the policy's
+	Tags           []string `toml:"tags"`   // a * at the end makes a prefix; empty: all requests
+	Cost           *int64   `toml:"cost"`   // a fixed price, which may be 0; nil: none
+	CostFields     []string `toml:"cost_fields"`
+	CostPerMillion []int64  `toml:"cost_per_million"`
+	CostDefault    int64    `toml:"cost_default"`
+	CostPerEvent   int64    `toml:"cost_per_event"`
+	Hold           int64    `toml:"hold"`
 
-	TokenPrices *TokenPrices `toml:"token_prices" level:"13"` // nil: none
+	TokenPrices *TokenPrices `toml:"token_prices"` // nil: none
 }
 
 // copyPrices returns a deep copy, in which empty lists are nil.

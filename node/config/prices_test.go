@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"sluice/node/config/routes"
+	"sluice/raftfsm/state"
 
 	"sluice/node/internal/finding"
 )
@@ -84,8 +85,8 @@ func TestPrices_Check(t *testing.T) {
 	} {
 		text, problem := tt[0], tt[1]
 		switch live, err := Default().WithSettings("settings", text); {
-		case problem == "" && (err != nil || live.Level() != 6):
-			t.Errorf("%q: level %d, %v; want level 6", text, live.Level(), err)
+		case problem == "" && (err != nil || live.Level() != state.Floor):
+			t.Errorf("%q: level %d, %v; want the floor", text, live.Level(), err)
 		case problem != "" && (err == nil || !strings.Contains(err.Error(), problem)):
 			t.Errorf("%q: %v, want %s", text, err, problem)
 		}

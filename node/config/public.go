@@ -11,8 +11,8 @@ import (
 
 // KeyCeilingConfig names the keys whose own limit may be above their plan.
 type KeyCeilingConfig struct {
-	ExemptEnvironments  []string `toml:"exempt_environments" level:"1"`  // "live", "test"; only in organizations without a plan
-	ExemptOrganizations []string `toml:"exempt_organizations" level:"1"` // ids
+	ExemptEnvironments  []string `toml:"exempt_environments"`  // "live", "test"; only in organizations without a plan
+	ExemptOrganizations []string `toml:"exempt_organizations"` // ids
 }
 
 var organizationID = regexp.MustCompile(`^org_[a-z0-9_]{1,60}$`)

@@ -12,9 +12,9 @@ import (
 
 // ScopesConfig lists the application's resources. Scopes may name these and Sluice's own.
 type ScopesConfig struct {
-	Resources []string `toml:"resources" level:"1"`
+	Resources []string `toml:"resources"`
 	// SelfService has the scopes of organizations that are not sellers.
-	SelfService []string `toml:"self_service" level:"12"`
+	SelfService []string `toml:"self_service"`
 }
 
 func (v *validator) scopes() {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"sluice/node/internal/finding"
+	"sluice/raftfsm/state"
 )
 
 func TestSettingsOfWhatIsSold(t *testing.T) {
@@ -56,8 +57,8 @@ func TestSettingsOfWhatIsSold(t *testing.T) {
 	} {
 		text, problem := tt[0], tt[1]
 		switch live, err := Default().WithSettings("settings", text); {
-		case problem == "" && (err != nil || live.Level() != 5):
-			t.Errorf("%q: level %d, %v; want level 5", text, live.Level(), err)
+		case problem == "" && (err != nil || live.Level() != state.Floor):
+			t.Errorf("%q: level %d, %v; want the floor", text, live.Level(), err)
 		case problem != "" && (err == nil || !strings.Contains(err.Error(), problem)):
 			t.Errorf("%q: %v, want %s", text, err, problem)
 		}

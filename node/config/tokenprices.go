@@ -15,10 +15,10 @@ import (
 
 // TokenPrices has the prices of a million tokens. A price that is not written is nil. Copies of a Config share it, so it must not change.
 type TokenPrices struct {
-	Input       *int64 `toml:"input" level:"13"`
-	CachedInput *int64 `toml:"cached_input" level:"13"` // nil: Input
-	CacheWrite  *int64 `toml:"cache_write" level:"13"`  // nil: Input
-	Output      *int64 `toml:"output" level:"13"`
+	Input       *int64 `toml:"input"`
+	CachedInput *int64 `toml:"cached_input"` // nil: Input
+	CacheWrite  *int64 `toml:"cache_write"`  // nil: Input
+	Output      *int64 `toml:"output"`
 }
 
 // sheet translates t, which may be nil.

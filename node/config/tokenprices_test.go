@@ -9,7 +9,6 @@ import (
 
 	"sluice/node/config/routes"
 	"sluice/node/internal/finding"
-	"sluice/raftfsm/state"
 )
 
 const (
@@ -84,9 +83,6 @@ func TestTokenPrices_Check(t *testing.T) {
 			got := finding.Texts(live.Config.priceFindings())
 			if len(got) != min(len(tt.warning), 1) || !strings.Contains(fmt.Sprint(got), tt.warning) {
 				t.Errorf("got %q, want the warning %q", got, tt.warning)
-			}
-			if live.Level() != state.Level13 || live.Config.LimitsLevel() != state.Level13 {
-				t.Errorf("got the levels %d and %d, want %d", live.Level(), live.Config.LimitsLevel(), state.Level13)
 			}
 		})
 	}

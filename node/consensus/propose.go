@@ -93,8 +93,8 @@ func (p *proposer) guardLevel(ctx context.Context, cmd state.Command) (_ state.R
 	if raises {
 		need = max(need, raise.Level)
 	}
-	// A new cluster is at level 1 until it gets its members' level. It has no previous version to go back to.
-	if have := p.level(); have >= need || have == state.Level1 {
+	// Below the floor, the level rises at once anyway.
+	if have := p.level(); have >= need || have < state.Floor {
 		return state.Result{}, true, nil
 	}
 	if !raises {
@@ -110,9 +110,6 @@ func (p *proposer) try(ctx context.Context, requestID [16]byte, cmd state.Comman
 	envelope, err := state.Encode(state.Envelope{RequestID: requestID, ProposedAt: p.now().UnixMilli(), Command: cmd})
 	if err != nil {
 		return state.Result{}, err
-	}
-	if len(envelope) > state.MaxCommandSize && p.level() < state.Level7 { // an earlier release would stop at it
-		return state.Result{}, state.ErrTooLarge
 	}
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc

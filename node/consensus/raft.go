@@ -144,8 +144,7 @@ func StoredState(logs raft.LogStore, snaps raft.SnapshotStore) (last, snapshot u
 
 // openConsensus opens the log and starts Raft on it. On an error everything it opened is closed again.
 func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
-	apart := func() bool { return cfg.fsm.Level() >= state.Level8 }
-	store, err := openLogStore(cfg.dir, cfg.log, logstore.Config{Fatal: cfg.fatal, Room: cfg.disks.appendRoom, Apart: apart})
+	store, err := openLogStore(cfg.dir, cfg.log, logstore.Config{Fatal: cfg.fatal, Room: cfg.disks.appendRoom})
 	if err != nil {
 		return nil, err
 	}

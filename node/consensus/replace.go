@@ -75,8 +75,7 @@ func (with Replacement) prepare() (*os.File, int64, error) {
 // ReplaceState makes a snapshot the state of all nodes, as the leader. It blocks all proposals meanwhile. Only state.ErrUnknown
 // leaves the outcome open.
 //
-// The snapshot goes through the log (switch.go). A cluster of one member needs no such care, and saves the disk space. Members below
-// level 15 know only Raft's own restore, which replaces the leader's state before any follower has it.
+// The snapshot goes through the log (switch.go). A cluster of one member needs no such care, and saves the disk space.
 func (r *Raft) ReplaceState(ctx context.Context, with Replacement) error {
 	if !r.setRestoring(true) {
 		return &peer.RefusedError{Reason: "another backup is being restored"}
@@ -86,7 +85,7 @@ func (r *Raft) ReplaceState(ctx context.Context, with Replacement) error {
 	if err != nil {
 		return Unchanged(err)
 	}
-	if len(servers) > 1 && r.fsm.Level() >= state.Level15 {
+	if len(servers) > 1 {
 		return r.switchState(ctx, with)
 	}
 	return r.installState(ctx, with)

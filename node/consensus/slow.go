@@ -214,14 +214,13 @@ func (rp *Replica) watchSpeed(ctx context.Context) {
 	}
 }
 
-// writeTimeRequest asks a voter how long its writes take. Releases before level 7 ignore its field, and time one write.
+// writeTimeRequest asks a voter how long its writes take.
 type writeTimeRequest struct {
 	// Negligible is the time in slow writes that the voter may leave out of its answer.
 	Negligible time.Duration `cbor:"negligible"`
 }
 
-// compare asks the other voters whether their writes take at most fast, apart from a negligible time in slow writes. Releases
-// before level 6 do not answer.
+// compare asks the other voters whether their writes take at most fast, apart from a negligible time in slow writes.
 func (rp *Replica) compare(ctx context.Context, fast, negligible time.Duration) (c comparison) {
 	r := rp.Running()
 	if r == nil {

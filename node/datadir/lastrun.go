@@ -27,6 +27,9 @@ func (d *Dir) isNew() bool {
 	return member == nil && memberErr == nil && rejoin == nil && rejoinErr == nil
 }
 
+// Upgraded reports whether an earlier release has last run the node.
+func (d *Dir) Upgraded() bool { return !d.isNew() && !d.lastRun().Admission }
+
 // RecordRun notes that this release runs the node.
 func (d *Dir) RecordRun() error {
 	r := LastRun{Version: 1, Edition: 2027, Admission: true}

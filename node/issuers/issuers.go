@@ -23,49 +23,48 @@ import (
 	"sluice/node/logging"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
-	"sluice/raftfsm/state"
 )
 
 // Entry is one [[auth.issuers]] entry. Empty fields have the defaults of [issuer.Settings].
 type Entry struct {
-	Issuer          string                      `toml:"issuer" level:"1"`
-	Audience        tomlfile.Texts              `toml:"audience" level:"1"`
-	JWKSURL         string                      `toml:"jwks_url" level:"1"`
-	JWKSTokenFile   string                      `toml:"jwks_token_file" level:"5"`
-	JWKSAllowHTTP   bool                        `toml:"jwks_allow_http" level:"6"`
-	JWKS            KeySet                      `toml:"jwks" level:"11"`
-	Algorithms      []string                    `toml:"algorithms" level:"1"`
-	CAFile          string                      `toml:"ca_file" level:"1"`
-	RefreshInterval tomlfile.Duration           `toml:"refresh_interval" level:"1"`
-	Headers         map[string]string           `toml:"headers" level:"1"`
-	Require         map[string]tomlfile.Scalars `toml:"require" level:"5"`
-	Routes          tomlfile.Lists              `toml:"routes" level:"11"`
-	Seller          string                      `toml:"seller" level:"6"`
-	Claims          Claims                      `toml:"claims" level:"1"`
-	Introspection   Introspection               `toml:"introspection" level:"1"`
+	Issuer          string                      `toml:"issuer"`
+	Audience        tomlfile.Texts              `toml:"audience"`
+	JWKSURL         string                      `toml:"jwks_url"`
+	JWKSTokenFile   string                      `toml:"jwks_token_file"`
+	JWKSAllowHTTP   bool                        `toml:"jwks_allow_http"`
+	JWKS            KeySet                      `toml:"jwks"`
+	Algorithms      []string                    `toml:"algorithms"`
+	CAFile          string                      `toml:"ca_file"`
+	RefreshInterval tomlfile.Duration           `toml:"refresh_interval"`
+	Headers         map[string]string           `toml:"headers"`
+	Require         map[string]tomlfile.Scalars `toml:"require"`
+	Routes          tomlfile.Lists              `toml:"routes"`
+	Seller          string                      `toml:"seller"`
+	Claims          Claims                      `toml:"claims"`
+	Introspection   Introspection               `toml:"introspection"`
 }
 
 // Claims names the claims that are read.
 type Claims struct {
-	User         string         `toml:"user" level:"1"`
-	Machine      string         `toml:"machine" level:"5"`
-	Audience     string         `toml:"audience" level:"5"`
-	Organization string         `toml:"organization" level:"1"`
-	Scopes       tomlfile.Texts `toml:"scopes" level:"1"`
-	Plan         string         `toml:"plan" level:"1"`
-	Owner        string         `toml:"owner" level:"6"`
+	User         string         `toml:"user"`
+	Machine      string         `toml:"machine"`
+	Audience     string         `toml:"audience"`
+	Organization string         `toml:"organization"`
+	Scopes       tomlfile.Texts `toml:"scopes"`
+	Plan         string         `toml:"plan"`
+	Owner        string         `toml:"owner"`
 	// Headers adds to Entry.Headers, so that the line works above and below the table's heading.
-	Headers map[string]string `toml:"headers" level:"1"`
+	Headers map[string]string `toml:"headers"`
 }
 
 // Introspection says where an issuer's opaque tokens are checked. The secret is always in a file, because live settings are not secret.
 type Introspection struct {
-	URL               string            `toml:"url" level:"1"`
-	ClientID          string            `toml:"client_id" level:"1"`
-	ClientSecretFile  string            `toml:"client_secret_file" level:"1"`
-	Prefix            string            `toml:"prefix" level:"1"`
-	CacheTime         tomlfile.Duration `toml:"cache_time" level:"1"`
-	AssumeAccessToken bool              `toml:"assume_access_token" level:"5"`
+	URL               string            `toml:"url"`
+	ClientID          string            `toml:"client_id"`
+	ClientSecretFile  string            `toml:"client_secret_file"`
+	Prefix            string            `toml:"prefix"`
+	CacheTime         tomlfile.Duration `toml:"cache_time"`
+	AssumeAccessToken bool              `toml:"assume_access_token"`
 }
 
 // Fill gives empty settings their defaults.
@@ -200,22 +199,4 @@ func (e *Entry) UnpairedFile(own []Entry) string {
 		return "introspection.client_secret_file"
 	}
 	return ""
-}
-
-// Level returns the cluster's level from which every member can read the entry. written reports whether the entry has a key, such as
-// "claims.user". An older node refuses a key that it does not know, even with an empty value.
-func (e *Entry) Level(written func(key string) bool) uint64 {
-	tagged := tomlfile.Level(*e, func(key string, _ bool) bool { return written(key) })
-	return max(tagged, ValuesLevel(*e))
-}
-
-// ValuesLevel returns the cluster's level from which every member accepts the values of the entries.
-func ValuesLevel(entries ...Entry) uint64 {
-	if slices.ContainsFunc(entries, func(e Entry) bool { return issuer.NeedsConversion(string(e.JWKS)) }) {
-		return state.Level12
-	}
-	if slices.ContainsFunc(entries, func(e Entry) bool { return slices.Contains(e.Algorithms, "Ed25519") }) {
-		return state.Level5
-	}
-	return state.Level1
 }

@@ -150,6 +150,9 @@ func (ms *Membership) Find(ctx context.Context) (Found, error) {
 		}
 		ms.log.Info("the cluster exists already: joining it")
 	}
+	if err := oldPeerAt(ctx, ms.network, slices.Concat(ms.cfg.Join, ms.cfg.InitialMembers), ""); err != nil {
+		return Found{}, err
+	}
 	reply, err := ms.joiner.ask(ctx, func() joinRequest {
 		return ms.joinRequest(joinRequest{})
 	})
@@ -267,7 +270,7 @@ func (ms *Membership) serveJoin(ctx context.Context, caller string, req joinRequ
 	}
 	ms.levels.Lock()
 	defer ms.levels.Unlock()
-	if level := ms.fsm.Level(); LevelOf(req.Level) < level {
+	if level := max(ms.fsm.Level(), state.Floor); LevelOf(req.Level) < level {
 		return joinReply{}, &peer.RefusedError{Reason: fmt.Sprintf("the cluster is of level %d, and this version knows levels up to %d: start a newer one", level, LevelOf(req.Level))}
 	}
 	ms.votes.Lock()

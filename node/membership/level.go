@@ -17,13 +17,17 @@ import (
 var errLevel = errors.New("the cluster's level is too low")
 
 // LevelOf returns the level of a node that reported said. Versions without levels report 0, which means 1.
-func LevelOf(said uint64) uint64 { return max(said, state.Level1) }
+func LevelOf(said uint64) uint64 { return max(said, 1) }
 
 // MayCommit returns nil if every member's version knows the command. A member would stop at an unknown command. MayCommit runs
 // on the leader, and raises the cluster's level if the command needs that.
 func (ms *Membership) MayCommit(ctx context.Context, k *consensus.Raft, envelope []byte) error {
-	level := state.LevelOf(state.TypeOf(envelope))
-	if state.TypeOf(envelope) == state.TypeRaiseLevel { // a member that does not know the new level would refuse what the others apply
+	command := state.TypeOf(envelope)
+	if ms.fsm.Level() < state.Floor && command != state.TypeBarrier && command != state.TypeRaiseLevel {
+		return errBelowFloor
+	}
+	level := state.LevelOf(command)
+	if command == state.TypeRaiseLevel { // a member that does not know the new level would refuse what the others apply
 		e, err := state.Decode(envelope)
 		if err != nil {
 			return err
@@ -39,10 +43,14 @@ func (ms *Membership) MayCommit(ctx context.Context, k *consensus.Raft, envelope
 }
 
 // RaiseLevel raises the cluster's level to at least level. It returns a *peer.RefusedError if a member does not support that
-// level or does not answer.
+// level or does not answer. Below the floor, a silent member holds the rise back only for a while.
 func (ms *Membership) RaiseLevel(ctx context.Context, k *consensus.Raft, level uint64) error {
 	ms.levels.Lock() // no node joins meanwhile
 	defer ms.levels.Unlock()
+	// A leader that rebuilds its state may have yet to apply the last rise. It must not end the way back for that.
+	if _, err := k.ProposeHere(ctx, ms.clock(), state.Barrier{}); err != nil {
+		return err
+	}
 	if level <= ms.fsm.Level() {
 		return nil
 	}
@@ -52,22 +60,25 @@ func (ms *Membership) RaiseLevel(ctx context.Context, k *consensus.Raft, level u
 	}
 	common, behind := state.Level, []string(nil)
 	for i, h := range ms.AskMembers(ctx, servers) {
-		switch known := LevelOf(h.Reply.Level); {
-		case h.Err != nil:
+		if h.Err != nil {
 			behind = append(behind, fmt.Sprintf("%s does not answer", servers[i].ID))
-		case known < level:
-			behind = append(behind, fmt.Sprintf("%s, version %s, knows levels up to %d", servers[i].ID, h.Reply.Version, known))
-		default:
-			common = min(common, known)
+			continue
 		}
+		known := LevelOf(h.Reply.Level)
+		if known < level {
+			behind = append(behind, fmt.Sprintf("%s, version %s, knows levels up to %d", servers[i].ID, h.Reply.Version, known))
+		}
+		common = min(common, known)
 	}
-	if len(behind) > 0 {
+	var rise state.Command = state.RaiseLevel{Level: common}
+	if len(behind) > 0 && ms.mayForce(common) {
+		ms.log.Warn("the level rises without some members: they must run this version when they return", "members", strings.Join(behind, "; "))
+		rise = state.ForceLevel{Level: common}
+	} else if len(behind) > 0 {
 		return &peer.RefusedError{Reason: fmt.Sprintf("%v: this requires level %d; the level is raised from %d once every member runs a version that supports it: %s",
 			errLevel, level, ms.fsm.Level(), strings.Join(behind, "; "))}
 	}
-	envelope, err := state.Encode(state.Envelope{
-		RequestID: consensus.NewRequestID(), ProposedAt: ms.clock().UnixMilli(), Command: state.RaiseLevel{Level: common},
-	})
+	envelope, err := state.Encode(state.Envelope{RequestID: consensus.NewRequestID(), ProposedAt: ms.clock().UnixMilli(), Command: rise})
 	if err != nil {
 		return err
 	}
@@ -181,14 +192,4 @@ func (w *levelWatch) look(ctx context.Context) error {
 		return w.raise(ctx, common)
 	}
 	return nil
-}
-
-// RaiseLevelAtFormation tries to give a new cluster the level of its members, so that no later command has to ask them first. It
-// asks for the lowest level that makes the leader do so, because some members may be older than this one.
-func (ms *Membership) RaiseLevelAtFormation() {
-	ctx, cancel := context.WithTimeout(ms.ctx, 2*time.Second)
-	defer cancel()
-	if _, err := ms.replica.Propose(ctx, consensus.NewRequestID(), state.RaiseLevel{Level: state.LevelOf(state.TypeRaiseLevel)}); err != nil {
-		ms.log.Debug("cluster's level not raised yet", "error", err)
-	}
 }

@@ -21,7 +21,7 @@
 //
 // Votes follow the healthy nodes (votes.go). A voter that stops or is unresponsive is demoted if membership.min_voters remain. The log
 // marks it as a standby, as it does a node that joins when there are already seven voters. Only standbys are promoted automatically,
-// so an operator's demotion lasts. The mark needs level 6. Below that level, only a node that leaves gives up its vote.
+// so an operator's demotion lasts.
 //
 // A standby that returns gets its vote as soon as it has caught up, and is not ready before (returning.go). Only a node that is
 // still joining has to be stable first.
@@ -132,6 +132,9 @@ type Membership struct {
 	once       logging.Throttle
 	votes      sync.Mutex // held from counting the voters until the change is committed; taken after levels
 	levels     sync.Mutex // held while the cluster's level is raised, and while a node is taken in
+
+	floorTrouble atomic.Pointer[string] // why the last rise to the floor has failed
+	blockedSince time.Time              // when only silent members first held that rise back; guarded by levels
 }
 
 // New returns the membership of a node whose network advertises its addresses. It starts nothing.

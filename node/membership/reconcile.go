@@ -160,7 +160,7 @@ func (ms *Membership) transferToHealthy(ctx context.Context, health clusterHealt
 
 // canStandBy reports whether the log can record that a node should get its vote back.
 func (ms *Membership) canStandBy(id string) bool {
-	return ms.fsm.Level() >= state.LevelOf(state.TypeSetStandby) && ms.recordOf(id).ID != ""
+	return ms.recordOf(id).ID != ""
 }
 
 // setStandby commits whether the leader may give a node a vote by itself. If the log cannot record that, it does nothing.

@@ -17,7 +17,6 @@ import (
 	"sluice/node/logging"
 	"sluice/node/peer"
 	"sluice/node/timeouts"
-	"sluice/node/wait"
 	"sluice/raftfsm"
 	"sluice/raftfsm/shares"
 	"sluice/raftfsm/state"
@@ -26,10 +25,8 @@ import (
 const (
 	// horizonInterval is how often the leader raises the horizon. A short lease shortens the interval.
 	horizonInterval = timeouts.Renewal
-	// rosterKeep is how long a superseded roster is kept: twice the longest window of a rate. At levels 4 and 5, the shares of a
-	// year's quota may still depend on rosters.
-	rosterKeep      = 62 * 24 * time.Hour
-	quotaRosterKeep = 2 * 367 * 24 * time.Hour
+	// rosterKeep is how long a superseded roster is kept: twice the longest window of a rate.
+	rosterKeep = 62 * 24 * time.Hour
 	// transferInterval keeps a leader with a bad clock from doing nothing but transferring leadership.
 	transferInterval = 10 * time.Second
 )
@@ -86,6 +83,9 @@ func (ll *leaderLoop) serve(ctx context.Context) error {
 	}); err != nil {
 		return fmt.Errorf("first barrier: %w", err)
 	}
+	if !ll.awaitFloor(ctx) {
+		return nil
+	}
 	entrants := make(chan []string)
 	var beside sync.WaitGroup
 	beside.Go(func() { ll.keepUp(ctx) })
@@ -95,7 +95,6 @@ func (ll *leaderLoop) serve(ctx context.Context) error {
 		beside.Wait()
 		ll.entrants = nil
 	}()
-	ll.awaitLevel(ctx)
 	raise := func() error { return ll.raiseHorizon(ctx, &beside) } // a horizon may outlast its round
 	interval := min(horizonInterval, ll.lease/6)
 	for {
@@ -115,18 +114,6 @@ func (ll *leaderLoop) serve(ctx context.Context) error {
 		case <-changed:
 		case <-ctx.Done():
 			return nil
-		}
-	}
-}
-
-// awaitLevel gives a new cluster a moment to get its level (see RaiseLevelAtFormation). The level decides how the first roster
-// divides small limits, and a second roster would pause their token buckets.
-func (ll *leaderLoop) awaitLevel(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
-	defer cancel()
-	for ll.fsm.Level() == state.Level1 && len(ll.fsm.Limiter().Rosters) == 0 {
-		if !wait.Pause(ctx, 5*time.Millisecond) {
-			return
 		}
 	}
 }
@@ -252,14 +239,13 @@ func (ll *leaderLoop) keepRoster(ctx context.Context, servers []datadir.Member) 
 	next = slices.DeleteFunc(next, func(id string) bool {
 		return slices.ContainsFunc(limits.Leaves, func(l state.LeaveInfo) bool { return l.Leaver == id })
 	})
-	// All nodes must begin to divide small limits in the new way at the same time, so that takes a new roster too.
-	outdated := !previous.Whole && ll.fsm.Level() >= state.Level8
-	unchanged := slices.Equal(next, previous.Nodes) && !outdated
+	// A roster from before 0.8.0 divides small limits. All nodes must stop that at the same time, so it takes a new roster too.
+	unchanged := slices.Equal(next, previous.Nodes) && previous.Whole
 	if len(next) == 0 || unchanged {
 		return nil
 	}
 	err := ll.propose(ctx, state.SetRoster{
-		Nodes: next, PreviousIndex: previous.Index, KeepFrom: ll.now().Add(-ll.keep()).UnixMilli(),
+		Nodes: next, PreviousIndex: previous.Index, KeepFrom: ll.now().Add(-rosterKeep).UnixMilli(),
 	})
 	var refusal *state.Refusal
 	if errors.As(err, &refusal) {
@@ -319,14 +305,6 @@ func (ll *leaderLoop) silence(id string) time.Duration {
 		return 0
 	}
 	return time.Since(lost)
-}
-
-// keep returns how long a superseded roster is kept.
-func (ll *leaderLoop) keep() time.Duration {
-	if level := ll.fsm.Level(); level == state.Level4 || level == state.Level5 {
-		return quotaRosterKeep
-	}
-	return rosterKeep
 }
 
 // MaxRestoreTime is the longest that a restore may take. The leader raises the horizon by up to that much.

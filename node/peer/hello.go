@@ -40,6 +40,8 @@ type Hello struct {
 	Settings uint64 `cbor:"14,keyasint"`
 	// Level is the state.Level of the node's version. Versions without levels send 0, which means 1.
 	Level uint64 `cbor:"15,keyasint"`
+	// ClusterLevel is the cluster's level as the node has applied it. 0.15.0 sends none.
+	ClusterLevel uint64 `cbor:"151,keyasint,omitempty"`
 	// Sealing describes the node's keys for secrets at rest. It is nil from versions that support only one key.
 	Sealing *Sealing `cbor:"47,keyasint,omitempty"`
 	// Storage is the state of the node's disks, which decides whether it can lead.

@@ -132,7 +132,7 @@ func (e *Editor) propose(ctx context.Context, by operator.Operator, c Change, ex
 // could otherwise not read them. accepted means that every member has checked the text.
 func (e *Editor) raiseLevel(ctx context.Context, level uint64, accepted bool) error {
 	switch {
-	case level <= max(e.settings.fsm.Level(), 1):
+	case level <= max(e.settings.fsm.Level(), state.Floor):
 		return nil
 	case !accepted:
 		return web.NewAdminProblem(http.StatusConflict, "conflict",
@@ -154,7 +154,7 @@ func (e *Editor) askSettings(ctx context.Context, req settingsRequest) (notes []
 			notes = append(notes, notAsked(who, reply.Err))
 		case len(reply.Value.Problems) > 0:
 			detail := who + " cannot take these settings"
-			if next, err := e.settings.settingsBase().WithSettings(req.Source, req.Text); err == nil && next.Level() > max(e.settings.fsm.Level(), 1) {
+			if next, err := e.settings.settingsBase().WithSettings(req.Source, req.Text); err == nil && next.Level() > max(e.settings.fsm.Level(), state.Floor) {
 				// The cure comes first, because the status cuts a long message off.
 				detail += fmt.Sprintf("; they require level %d, so upgrade every member first. Its version says", next.Level())
 			}

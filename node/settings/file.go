@@ -10,7 +10,6 @@ import (
 
 	"sluice/authapi/operator"
 	"sluice/authapi/textfile"
-	"sluice/raftfsm/state"
 )
 
 // This file applies settings_file. The replicated state remembers the text that was applied last. So a restart, a new leader or a
@@ -76,9 +75,6 @@ func (f *fileFollower) look(ctx context.Context) error {
 	switch {
 	case len(bytes.TrimSpace(text)) == 0, digest == newest.FileDigest:
 		return nil
-	case f.settings.fsm.Level() < state.Level8:
-		// Raising the level would end the way back from an upgrade, and only an operator decides that.
-		return errors.New("it waits until the cluster has level 8")
 	case digest == f.refused && time.Now().Before(f.retryAt):
 		return f.refusal
 	}

@@ -91,7 +91,7 @@ func (lv *Live) plan(c Change) (plan planned, err error) {
 		}
 		plan.Notes = append(plan.Notes, lost...)
 	}
-	if have := lv.fsm.Level(); have > state.Level1 && next.Level() > have { // a new cluster has no way back to keep
+	if have := lv.fsm.Level(); have >= state.Floor && next.Level() > have { // a new cluster has no way back to keep
 		plan.Notes = append(plan.Notes, fmt.Sprintf("This raises the cluster's level from %d to %d, so no node can then go back to the previous version.",
 			have, next.Level()))
 	}

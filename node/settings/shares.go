@@ -24,9 +24,7 @@ func (lv *Live) TellLimiter() {
 // log, so that the limiter never learns of a horizon before the API has those settings.
 func (lv *Live) LimiterNow() limiter.State {
 	s := LimiterState(lv.fsm.Limiter(), lv.fsm.Resets())
-	s.Quotas = lv.fsm.Level() >= state.LevelOf(state.TypeSyncQuotas)
-	s.RecordGrants = lv.fsm.Level() >= state.Level8
-	s.ReportJumps = lv.fsm.Level() >= state.Level9
+	s.Quotas = true
 	s.Strict = lv.fsm.Level() >= state.Level16
 	lv.Adopt()
 	return s

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/pelletier/go-toml/v2"
 
@@ -28,7 +27,6 @@ type Setter struct {
 	root     reflect.Value // the struct
 	origins  *Origins
 	kept     bool // the values are in force already: texts are taken as they are
-	extended bool // see ExtendedDurations
 	problems []Problem
 }
 
@@ -39,9 +37,6 @@ func NewSetter(target any, origins *Origins, kept bool) *Setter {
 
 // Problems returns what did not fit so far.
 func (s *Setter) Problems() []Problem { return s.problems }
-
-// ExtendedDurations reports whether a duration was written in days, or as "second", "minute" or "hour".
-func (s *Setter) ExtendedDurations() bool { return s.extended }
 
 // SetDocument writes all values of a parsed document.
 func (s *Setter) SetDocument(document map[string]any) { s.setTable(s.root, "", document) }
@@ -265,9 +260,6 @@ func (s *Setter) setDuration(v reflect.Value, key, text string) {
 	if err != nil {
 		s.Fail(key, "%v, not %s%s", err, logging.Quote(text), hint)
 		return
-	}
-	if _, err := time.ParseDuration(text); err != nil && !d.IsPeriod() {
-		s.extended = true
 	}
 	s.origins.noteNumber(key, int64(d))
 	v.SetInt(int64(d))

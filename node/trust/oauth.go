@@ -22,7 +22,7 @@ import (
 
 // OAuthConfig lists the providers.
 type OAuthConfig struct {
-	RedirectURIs []string                       `toml:"redirect_uris" level:"1"`
+	RedirectURIs []string                       `toml:"redirect_uris"`
 	Google       ProviderConfig                 `toml:"google"`
 	GitHub       ProviderConfig                 `toml:"github"`
 	Providers    map[string]NamedProviderConfig `toml:"providers"`

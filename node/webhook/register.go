@@ -34,13 +34,9 @@ func (s *Service) keepRegistered(ctx context.Context) {
 	}
 }
 
-func (s *Service) levelReached() bool {
-	return s.cfg.FSM.Level() >= state.LevelOf(state.TypePutWebhook)
-}
-
 func (s *Service) register(ctx context.Context) error {
 	list, err := s.cfg.FSM.View().Webhooks()
-	if err != nil || !s.levelReached() {
+	if err != nil {
 		return err
 	}
 	leads := s.cfg.Cluster.Leader()

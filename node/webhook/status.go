@@ -74,8 +74,6 @@ func (s *Service) List(ctx context.Context) ([]adminapi.Webhook, error) {
 		r, configured := atLeader[w.Name]
 		shown := show(w, cmp.Or(r.URL, s.reports()[w.Name].URL), queue, first)
 		switch {
-		case slices.Contains(w.Organizations, state.AllOrganizations) && s.cfg.FSM.Level() < state.Level10:
-			shown.Problem = "it gets no events until all nodes are upgraded and the cluster is at level 10"
 		case first == nil:
 		case unanswered != nil:
 			shown.Problem = "no leader answers"
@@ -99,8 +97,6 @@ func (s *Service) unregistered(registered []state.Webhook) []adminapi.Webhook {
 		}
 		shown := show(r.filter(), r.ShownURL(), state.WebhookQueue{}, nil)
 		switch {
-		case !s.levelReached():
-			shown.Problem = "it gets no events until all nodes are upgraded and the cluster is at level 5"
 		case len(registered) >= state.MaxWebhooks:
 			shown.Problem = fmt.Sprintf("it gets no events, because the nodes have more than %d different webhooks", state.MaxWebhooks)
 		default:

@@ -38,7 +38,7 @@ func TestMain(m *testing.M) {
 
 // writer appends, drops the beginning, sets the term, and says after each what is on disk, until it is killed.
 func writer(path string) error {
-	s, err := logstore.Open(logstore.Config{Path: path, Logger: quiet(), Apart: always})
+	s, err := logstore.Open(logstore.Config{Path: path, Logger: quiet()})
 	if err != nil {
 		return err
 	}

@@ -14,12 +14,10 @@ import (
 	"sluice/raftfsm/logstore"
 )
 
-func always() bool { return true }
-
 func TestStoreLogs_WritesALargeEntryOnce(t *testing.T) {
 	t.Parallel()
 	var written int64
-	config := logstore.Config{Path: filepath.Join(t.TempDir(), "log.db"), Logger: quiet(), Apart: always}
+	config := logstore.Config{Path: filepath.Join(t.TempDir(), "log.db"), Logger: quiet()}
 	s, err := logstore.Open(logstore.WithCommit(config, func(tx *bbolt.Tx) error {
 		db := tx.DB()
 		err := tx.Commit()
@@ -43,39 +41,9 @@ func TestStoreLogs_WritesALargeEntryOnce(t *testing.T) {
 	}
 }
 
-// Earlier releases find no entry in a nested bucket.
-func TestStoreLogs_StoresApartOnlyIfAllowed(t *testing.T) {
-	t.Parallel()
-	path := filepath.Join(t.TempDir(), "log.db")
-	allowed := false
-	s, err := logstore.Open(logstore.Config{Path: path, Logger: quiet(), Apart: func() bool { return allowed }})
-	if err != nil {
-		t.Fatal(err)
-	}
-	large := make([]byte, 2*os.Getpagesize())
-	err = s.StoreLog(&raft.Log{Index: 1, Data: large})
-	allowed = true
-	if err := errors.Join(err, s.StoreLogs([]*raft.Log{{Index: 2, Data: large}, {Index: 3}}), s.Close()); err != nil {
-		t.Fatal(err)
-	}
-	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer db.Close()
-	db.View(func(tx *bbolt.Tx) error {
-		return tx.Bucket([]byte("log")).ForEach(func(key, value []byte) error {
-			if apart, want := value == nil, key[7] == 2; apart != want {
-				t.Errorf("entry %d is stored apart: %v, want %v", key[7], apart, want)
-			}
-			return nil
-		})
-	})
-}
-
 func TestStore_EntriesApart(t *testing.T) {
 	t.Parallel()
-	config := logstore.Config{Path: filepath.Join(t.TempDir(), "log.db"), Logger: quiet(), Apart: always}
+	config := logstore.Config{Path: filepath.Join(t.TempDir(), "log.db"), Logger: quiet()}
 	s, err := logstore.Open(config)
 	if err != nil {
 		t.Fatal(err)

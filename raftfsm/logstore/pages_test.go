@@ -15,7 +15,7 @@ import (
 // Whichever page is damaged, Open does not panic. It refuses the file, or the page was free.
 func TestOpen_EachPageDamaged(t *testing.T) {
 	t.Parallel()
-	config := logstore.Config{Path: filepath.Join(t.TempDir(), "log.db"), Apart: always}
+	config := logstore.Config{Path: filepath.Join(t.TempDir(), "log.db")}
 	s, err := logstore.Open(config)
 	if err != nil {
 		t.Fatal(err)

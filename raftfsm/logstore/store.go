@@ -76,9 +76,6 @@ type Config struct {
 	// Room is called before each append. If it returns an error, the append fails with ErrNoSpace, unless it replaces the log's
 	// end. Room may be nil.
 	Room func() error
-	// Apart reports whether an append may store large entries apart, which writes far less. Releases up to 0.7.0 cannot read such
-	// entries. If Apart is nil, no entry is stored apart.
-	Apart func() bool
 
 	reserve  func(*os.File, int64) error                      // reserveBlocks, except in tests
 	openFile func(string, int, os.FileMode) (*os.File, error) // os.OpenFile, except in tests
@@ -441,7 +438,6 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 		return nil
 	}
 	size := 0
-	apart := s.config.Apart != nil && s.config.Apart()
 	err := s.write("append to raft log", func(tx *bbolt.Tx) error {
 		// After a truncation, the append uses the reserve if space is short. Raft remembers the removed entries until an append
 		// succeeds. After a refusal it would look for them in vain, and reject every append until it restarts.
@@ -469,7 +465,7 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 					return err
 				}
 			}
-			if err := putEntry(bucket, key, value, apart && int64(len(value)) > s.pageSize); err != nil {
+			if err := putEntry(bucket, key, value, int64(len(value)) > s.pageSize); err != nil {
 				return err
 			}
 		}

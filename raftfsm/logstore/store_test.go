@@ -24,7 +24,7 @@ func quiet() *slog.Logger { return slog.New(slog.DiscardHandler) }
 
 func open(t testing.TB, path string) *logstore.Store {
 	t.Helper()
-	s, err := logstore.Open(logstore.Config{Path: path, Logger: quiet(), Apart: always, Fatal: func(err error) { t.Errorf("fatal: %v", err) }})
+	s, err := logstore.Open(logstore.Config{Path: path, Logger: quiet(), Fatal: func(err error) { t.Errorf("fatal: %v", err) }})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -250,6 +250,8 @@ func dispatch(b *batch.Batch, command state.Command) state.Result {
 		return revokeDeletedKey(b, c)
 	case state.RaiseLevel:
 		return raiseLevel(b, c)
+	case state.ForceLevel:
+		return raiseLevel(b, state.RaiseLevel(c))
 	case state.ReplacePassword:
 		return replacePassword(b, c)
 	case state.RotateSecretsKey:

@@ -42,7 +42,7 @@ var samples = []state.Command{
 	&state.UseOnce{}, &state.RegisterIdentity{}, &state.SignInByIdentity{}, &state.LinkIdentity{}, &state.UnlinkIdentity{},
 	&state.StartSession{}, &state.ClaimAccount{}, &state.SetEmail{}, &state.VerifyEmail{},
 	&state.PutSettings{},
-	&state.RaiseLevel{}, &state.RaisePledges{}, &state.SyncQuotas{}, &state.PruneQuotas{}, &state.ImportSpent{}, &state.ReportLedger{},
+	&state.RaiseLevel{}, &state.ForceLevel{}, &state.RaisePledges{}, &state.SyncQuotas{}, &state.PruneQuotas{}, &state.ImportSpent{}, &state.ReportLedger{},
 	&state.ReportLosses{}, &state.RestoreShares{}, &state.SetStandIn{}, &state.SetStandby{},
 	&state.PutGossipKeyring{}, &state.PutCertificate{},
 	&state.ChangeBalance{}, &state.ChangeHold{}, &state.SweepBalances{},

@@ -135,6 +135,7 @@ const (
 
 	TypeStatePart   uint16 = 400
 	TypeSwitchState uint16 = 401
+	TypeForceLevel  uint16 = 402
 )
 
 // commands has one row for each command: its type, the level that introduced it, and its traits. The row of a released command
@@ -239,6 +240,7 @@ var commands = table(
 	define[PutNode](1, essential),
 	define[PutSettings](1, narrows|essential),
 	define[RaiseLevel](2, essential),
+	define[ForceLevel](16, essential),
 	define[RecoverCluster](2, 0),
 	define[AppendAudit](1, 0),
 	define[Prune](1, essential),

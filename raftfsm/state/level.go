@@ -8,6 +8,10 @@ package state
 // would have to stop. A database or snapshot of a higher level than Level is refused.
 const Level uint64 = Level16
 
+// Floor is the level of the previous release, and the lowest at which a node serves. Below it, a node only applies its log and raises
+// the level. So only the state machine, which must apply old logs, names the levels up to the floor.
+const Floor uint64 = Level15
+
 // The levels, and what each changed. Other code names a level by one of these constants. The table of commands has the level of
 // each command, and the tag "level" has that of a field. A constant such as [OwnerLevel] is an alias that a release has exported.
 const (
@@ -160,6 +164,7 @@ const (
 	//   - Near a quota's end, a draw makes the other nodes return their allowances.
 	//   - A hold that has expired without a cost can still be settled.
 	//   - A negative grant can name the grant that it refunds.
+	//   - The level can rise to the floor without a silent member.
 	Level16 = 16
 )
 
@@ -171,6 +176,13 @@ type RaiseLevel struct {
 
 // CommandType implements Command.
 func (RaiseLevel) CommandType() uint16 { return TypeRaiseLevel }
+
+// ForceLevel is a [RaiseLevel] that some members have not confirmed. An older version stops at it, because it does not know the command.
+// It would only refuse a RaiseLevel, and then apply the later entries under the wrong rules.
+type ForceLevel RaiseLevel
+
+// CommandType implements Command.
+func (ForceLevel) CommandType() uint16 { return TypeForceLevel }
 
 // ClusterLevel is the record of the cluster's level. A state without it is of level 1.
 type ClusterLevel struct {

@@ -111,7 +111,7 @@ func (s *Service) handleBeginSignIn(c *edge.Call) error {
 	if err := s.checkTarget(c, p, &t, nil); err != nil {
 		return err
 	}
-	if err := t.checkChallenge(s.state.Level() >= state.Level3); err != nil {
+	if err := t.checkChallenge(); err != nil {
 		return err
 	}
 	t.organization = c.Query("organization_id")
@@ -140,9 +140,6 @@ const movedParameter = "sluice_moved"
 // atPublicHost returns the request's URL at the public host, if the callback would not get a cookie that is set here. Otherwise
 // it returns "". Cookies ignore ports.
 func (s *Service) atPublicHost(c *edge.Call, p *provider) string {
-	if s.state.Level() < state.Level7 { // a node of the previous version refuses movedParameter
-		return ""
-	}
 	public, err := url.Parse(s.cfg.HTTP.PublicURL)
 	if err != nil || public.Host == "" || c.Query(movedParameter) != "" {
 		return ""

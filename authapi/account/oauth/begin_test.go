@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"sluice/authapi/apitest"
-	"sluice/raftfsm/state"
 )
 
 func TestBegin_PassesOnlyHintsOn(t *testing.T) {
@@ -37,10 +36,6 @@ func TestBegin_MovesToThePublicHostOnce(t *testing.T) {
 		if got := x.Do("GET", path, "", "Host", host).Header.Get("Location"); !strings.HasPrefix(got, x.IDP.URL) {
 			t.Errorf("%s%s leads to %q, want the provider", host, path, got)
 		}
-	}
-	x.Cluster.SetLevel(state.Level6)
-	if got := x.Do("GET", "/api/v1/auth/google", "", "Host", "other.example.com").Header.Get("Location"); !strings.HasPrefix(got, x.IDP.URL) {
-		t.Errorf("during an upgrade, the sign-in leads to %q, want the provider", got)
 	}
 }
 

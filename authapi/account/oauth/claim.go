@@ -32,9 +32,6 @@ func (s *Service) claim(ctx context.Context, c *edge.Call, p *provider, who *per
 	if user.DisabledAt != 0 {
 		return identityRefused(c, p.Name, user)
 	}
-	if err := s.cluster.NeedLevel(ctx, state.Actor{}, s.state.Level(), state.Level7); err != nil {
-		return err
-	}
 	identity := s.newIdentity(c, p, who, user.ID, user.Email)
 	_, err = s.cluster.Propose(ctx, state.ClaimAccount{
 		Identity: identity, ByEmail: true, OldHash: user.PasswordHash, Audit: linked(c, user, identity, "reason", "first_sign_in"),

@@ -90,8 +90,6 @@ func TestClaim_OnlyAnUnusedAccount(t *testing.T) {
 		x.Import(object{"type": "user", "username": "cyra", "email": cyrasAddress, "password_hash": cyrasHash})
 	}
 	exported := func(x *apitest.OAuth) { x.Import(object{"type": "user", "email": cyrasAddress, "has_password": true}) }
-	level6 := func(x *apitest.OAuth) { x.Cluster.SetLevel(state.Level6) }
-	level7 := func(x *apitest.OAuth) { x.Cluster.SetLevel(state.Level7) }
 	disable := func(x *apitest.OAuth) { x.Server.SetUserDisabled(x.T.Context(), operator.Operator{}, "cyra", true, "") }
 	const closed = "registration_closed"
 	for _, c := range []struct {
@@ -106,8 +104,6 @@ func TestClaim_OnlyAnUnusedAccount(t *testing.T) {
 		{"created, address not verified", history{create}, "google", false, 403, closed},
 		{"created, address trusted", history{create, reset}, "trusted", false, 200, ""},
 		{"imported", history{imported}, "google", true, 200, ""},
-		{"imported before the upgrade", history{level6, imported, level7}, "google", true, 200, ""},
-		{"during the upgrade", history{level6, imported}, "google", true, 409, "conflict"},
 		{"imported, unused one-time password", history{imported, reset}, "google", true, 200, ""},
 		{"imported, address trusted", history{imported, reset}, "trusted", false, 403, closed},
 		{"imported with a password", history{importHash, reset}, "google", true, 403, closed},

@@ -40,7 +40,7 @@ func (s *Service) currentEmail(ctx context.Context, c *edge.Call, p *provider, w
 
 // followEmail records the result of currentEmail after a complete sign-in. If that fails, the next sign-in tries again.
 func (s *Service) followEmail(ctx context.Context, c *edge.Call, user *state.User, provider, subject string, now reportedEmail) {
-	if now.Email == "" || s.state.Level() < state.Level7 {
+	if now.Email == "" {
 		return
 	}
 	identity, err := s.state.Identity(provider, subject)
@@ -56,7 +56,7 @@ func (s *Service) followEmail(ctx context.Context, c *edge.Call, user *state.Use
 // verifyEmail marks a user's address as verified if the provider of one of the user's identities has just proved it. If that fails,
 // the next sign-in tries again.
 func (s *Service) verifyEmail(ctx context.Context, c *edge.Call, userID, provider string, now reportedEmail) {
-	if !now.Proven || s.state.Level() < state.Level10 {
+	if !now.Proven {
 		return
 	}
 	user, err := s.state.User(userID)

@@ -6,7 +6,6 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/idp"
 	"sluice/authapi/operator"
-	"sluice/raftfsm/state"
 )
 
 func wantEmails(x *apitest.OAuth, ofAccount, ofIdentity string) {
@@ -28,10 +27,7 @@ func TestEmail_FollowsTheProvider(t *testing.T) {
 	}
 	signInAs("old@example.com", true)
 	signInAs("new@example.com", false)
-	x.Cluster.SetLevel(state.Level6)
-	signInAs("new@example.com", true)
 	wantEmails(x, "old@example.com", "old@example.com")
-	x.Cluster.SetLevel(state.Level7)
 	signInAs("New@example.com", true)
 	wantEmails(x, "new@example.com", "new@example.com")
 

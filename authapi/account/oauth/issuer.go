@@ -44,19 +44,12 @@ func errIssuerChanged() *web.Problem {
 
 // newIdentity makes the record of a person's identity.
 func (s *Service) newIdentity(c *edge.Call, p *provider, who *person, userID, email string) state.Identity {
-	i := state.Identity{Provider: p.Name, Subject: who.subject, UserID: userID, Email: email, CreatedAt: c.Now.UnixMilli()}
-	if s.state.Level() >= state.Level3 {
-		i.Issuer = p.authority()
-	}
-	return i
+	return state.Identity{Provider: p.Name, Issuer: p.authority(), Subject: who.subject, UserID: userID, Email: email, CreatedAt: c.Now.UnixMilli()}
 }
 
 // RecordIssuers assigns the currently configured issuers to the identities that were stored without an issuer. It takes effect
-// once per cluster, from feature level 3.
+// once per cluster.
 func (s *Service) RecordIssuers(ctx context.Context) error {
-	if s.state.Level() < state.Level3 {
-		return nil
-	}
 	if known, err := s.state.ProviderIssuers(); err != nil || known != nil {
 		return err
 	}

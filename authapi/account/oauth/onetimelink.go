@@ -22,10 +22,9 @@ func errLinkCode() *web.Problem {
 }
 
 // OneTimeLinks returns a URL for each provider. They are valid while the user has the one-time password with this stored hash.
-// Below level 7 there are none.
 func (s *Service) OneTimeLinks(userID, passwordHash string) ([]string, error) {
 	providers := s.clients.Load().providers
-	if len(providers) == 0 || s.state.Level() < state.Level7 {
+	if len(providers) == 0 {
 		return nil, nil
 	}
 	keys, err := s.credentials.Secrets()

@@ -38,12 +38,10 @@ type provenLink struct {
 // checkPageLink refuses a target with a challenge if the link could not end with a code.
 func (s *Service) checkPageLink(t *target) error {
 	switch {
-	case s.state.Level() < state.Level10: // an older node would link the identity at the callback
-		return web.Invalid("code_challenge", "cannot be used until every node has the new version; leave it out")
 	case t.RedirectURI == "":
 		return web.Invalid("code_challenge", "needs redirect_uri and response_mode=code")
 	}
-	return t.checkChallenge(true)
+	return t.checkChallenge()
 }
 
 // issueTicket returns the URL at which a browser begins the link.

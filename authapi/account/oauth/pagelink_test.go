@@ -94,6 +94,4 @@ func TestPageLink_Refusals(t *testing.T) {
 	x.Want(redeem(x, p.Token, late, linkVerifier), 400, "invalid_state")
 	x.Clock.Advance(9 * time.Minute)
 	x.Want(x.Browser().Get(ticket), 400, "invalid_state")
-	x.Cluster.SetLevel(9)
-	x.Want(x.Send("POST", googleLink, p.Token, pageLinkRequest()), 422, "invalid_input")
 }

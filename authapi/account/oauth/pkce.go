@@ -16,13 +16,13 @@ const methodS256 = "S256"
 
 // checkChallenge refuses a challenge that could prove nothing. If strict, an application's own scheme requires a challenge:
 // every program on a device may register the same scheme (RFC 8252, section 8.1).
-func (t *target) checkChallenge(strict bool) error {
+func (t *target) checkChallenge() error {
 	scheme, _, _ := strings.Cut(t.RedirectURI, ":")
 	own := scheme != "" && !strings.EqualFold(scheme, "https") && !strings.EqualFold(scheme, "http")
 	switch {
-	case strict && own && t.ResponseMode != modeCode:
+	case own && t.ResponseMode != modeCode:
 		return web.Invalid("response_mode", "must be code: other programs may see a redirect to an application's scheme")
-	case strict && own && t.challenge == "":
+	case own && t.challenge == "":
 		return web.Invalid("code_challenge", "is required for the scheme of an application: the SHA-256 of a code_verifier, in base64url")
 	case t.challenge == "":
 		return nil
@@ -37,9 +37,9 @@ func (t *target) checkChallenge(strict bool) error {
 
 // provenBy reports whether a verifier shows that the same client began the sign-in. A verifier for a code without a
 // challenge shows that somebody took the challenge away; if strict, it is refused.
-func (code *exchangeCode) provenBy(verifier string, strict bool) bool {
+func (code *exchangeCode) provenBy(verifier string) bool {
 	if code.Challenge == "" {
-		return verifier == "" || !strict
+		return verifier == ""
 	}
 	return proves(verifier, code.Challenge)
 }

@@ -128,8 +128,4 @@ func TestBegin_Challenges(t *testing.T) {
 			t.Errorf("%+v: fields %v", c, got)
 		}
 	}
-	// While nodes are upgraded, applications go on as they did.
-	x.Cluster.SetLevel(2)
-	x.Want(x.Do("GET", "/api/v1/auth/google"+apitest.SignInQuery(appReturn, ""), ""), 302, "")
-	x.Want(x.Send("POST", "/api/v1/auth/exchange", "", object{"code": code(x, appReturn, ""), "code_verifier": "dropped by an older node"}), 200, "")
 }

@@ -281,7 +281,7 @@ func (s *Service) handleExchange(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	if !code.provenBy(req.CodeVerifier, s.state.Level() >= state.Level3) { // below it, a node may have dropped the challenge
+	if !code.provenBy(req.CodeVerifier) { // below it, a node may have dropped the challenge
 		noteFailure(c, code.Provider, "verifier_wrong", user)
 		return web.NewProblem(http.StatusUnauthorized, "invalid_code", "the code_verifier does not match the sign-in's code_challenge")
 	}
@@ -313,9 +313,6 @@ func (s *Service) handleExchange(c *edge.Call) error {
 
 // endExchanged ends the session that a code was exchanged for, if there is one and the cluster still knows the code.
 func (s *Service) endExchanged(ctx context.Context, c *edge.Call, user *state.User, hash []byte) {
-	if s.state.Level() < state.Level3 {
-		return
-	}
 	e := c.Event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", account.EndCodeReused)
 	e.ActorType, e.ActorID = cluster.KindSystem, ""
 	_, err := s.cluster.Propose(ctx, state.EndExchanged{Hash: hash, UserID: user.ID, At: c.Now.UnixMilli(), Reason: account.EndCodeReused, Audit: []state.AuditEvent{e}})

@@ -390,10 +390,7 @@ func TestOAuth_TakeEmail(t *testing.T) {
 	x.IDP.Set(idp.User{Subject: "6", Name: "eve", Email: stranger.Email, Unverified: true})
 	x.Want(x.SignIn(x.Browser(), "google", "?take_email=true"), 409, "email_not_verified")
 	x.Want(x.SignIn(x.Browser(), "trusted", "?take_email=true"), 409, "email_in_use") // trust takes nothing away
-	x.Cluster.SetLevel(2)
 	x.IDP.Set(user)
-	x.Want(x.SignIn(x.Browser(), "google", "?take_email=true"), 409, "email_in_use")
-	x.Cluster.SetLevel(state.Level)
 
 	a := x.SignIn(x.Browser(), "google", "?take_email=true")
 	x.Want(a, 200, "")

@@ -12,9 +12,6 @@ import (
 // caller checks that the provider vouches for the address: TrustEmail is not enough. Unless the other account is locked, it may be
 // the same person's and in use, so the person must have asked.
 func (s *Service) takeEmail(c *edge.Call, p *provider, cmd *state.RegisterIdentity, user state.User, asked bool) error {
-	if s.state.Level() < state.Level3 {
-		return nil
-	}
 	holder, err := s.state.UserByEmail(user.Email)
 	if err != nil || holder == nil { // nobody has it, or an account of an earlier version has it in another form
 		return err

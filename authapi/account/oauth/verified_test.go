@@ -8,7 +8,6 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/idp"
-	"sluice/raftfsm/state"
 )
 
 func wantVerified(x *apitest.OAuth, name string, verified, locked bool) {
@@ -21,19 +20,21 @@ func wantVerified(x *apitest.OAuth, name string, verified, locked bool) {
 func TestVerified_OnlyByAProviderThatVouchesNow(t *testing.T) {
 	t.Parallel()
 	// Each way ends with an identity on the account that has cyrasAddress. Only a new account can be locked.
+	registerUnverified := func(x *apitest.OAuth) { // as every account of 0.9.0 is
+		tokenFrom(x, "google")
+		user, _ := x.Cluster.UserByEmail(cyrasAddress)
+		user.EmailVerified, user.MustVerify = false, false
+		x.Cluster.PutUser(*user)
+	}
 	ways := map[string]func(x *apitest.OAuth){
 		"registration": func(x *apitest.OAuth) { tokenFrom(x, "google") },
 		"sign-in": func(x *apitest.OAuth) {
-			x.Cluster.SetLevel(state.Level9)
-			tokenFrom(x, "google")
-			x.Cluster.SetLevel(state.Level10)
+			registerUnverified(x)
 			wantVerified(x, cyrasAddress, false, false)
 			tokenFrom(x, "google")
 		},
 		"exchange": func(x *apitest.OAuth) {
-			x.Cluster.SetLevel(state.Level9)
-			tokenFrom(x, "google")
-			x.Cluster.SetLevel(state.Level10)
+			registerUnverified(x)
 			x.Want(x.Send("POST", "/api/v1/auth/exchange", "", object{"code": code(x, apitest.ReturnTo, "")}), 200, "")
 		},
 		"link": func(x *apitest.OAuth) {

@@ -50,9 +50,6 @@ func (p *Hasher) ImportedHash(text string) (encoded, wrong string) {
 			return "", "has scrypt parameters that take more than 256 MiB, or as much work as 512 MiB do"
 		}
 	}
-	if p.upgrading() {
-		return "", "is of a kind that some node of the cluster cannot read yet: import it once all nodes run this version"
-	}
 	return encoded, ""
 }
 
@@ -105,8 +102,5 @@ func (p *Hasher) weak(encoded string) bool {
 // Outdated reports whether a hash that has just matched should be replaced: it is weak, foreign, or of a password that was not
 // normalized.
 func (p *Hasher) Outdated(encoded string, found Match) bool {
-	if found == oldMatch {
-		return !p.upgrading()
-	}
-	return p.weak(encoded)
+	return found == oldMatch || p.weak(encoded)
 }

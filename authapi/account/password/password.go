@@ -55,8 +55,6 @@ var hashFloor = hashParams{memoryKiB: MinMemoryKiB, iterations: MinIterations, p
 
 // State is the part of the replicated state that hashing depends on.
 type State interface {
-	// Level returns the feature level that all nodes have reached.
-	Level() uint64
 	// Users returns up to limit users whose ids come after the given one.
 	Users(after string, limit int) ([]state.User, error)
 }
@@ -194,10 +192,7 @@ func (p *Hasher) Hash(ctx context.Context, password string) (string, error) {
 	defer p.release(time.Now())
 	h := phc{params: p.params, salt: make([]byte, hashSaltLen)}
 	rand.Read(h.salt)
-	if !p.upgrading() {
-		password = Normalize(password)
-	}
-	h.hash = p.derive(h.params, password, h.salt, hashLen)
+	h.hash = p.derive(h.params, Normalize(password), h.salt, hashLen)
 	return h.String(), nil
 }
 
@@ -335,9 +330,6 @@ func (p *Hasher) Count() Count {
 		Waits: p.waits.Read(), Hashes: p.hashes.Read(),
 	}
 }
-
-// upgrading reports whether some node of the cluster compares passwords only as they are sent.
-func (p *Hasher) upgrading() bool { return p.state != nil && p.state.Level() < state.Level3 }
 
 // Queue returns the state of the queue in front of the workers.
 func (p *Hasher) Queue() queue.Count {

@@ -29,10 +29,10 @@ var errAbandoned = web.NewProblem(http.StatusConflict, "conflict",
 // must either write a response in JSON, or return an error and have no effect.
 //
 // The key is claimed in the log before the effect, and the response is stored after it. If the node fails between the two, repetitions get
-// a 409. While some node may not know claims, the key is ignored. So is a new key of an account that has used up its
+// a 409. The key is ignored if it is a new key of an account that has used up its
 // budget for claims: a refusal would stop its traffic, and lose costs that have already arisen.
 func (s *Store) Do(c *edge.Call, log *cluster.Client, body []byte, handle func() error) error {
-	if len(c.Header.Values(header.IdempotencyKey)) == 0 || s.state.Level() < state.LevelOf(state.TypeClaimRequest) {
+	if len(c.Header.Values(header.IdempotencyKey)) == 0 {
 		return handle()
 	}
 	once, err := s.begin(c, func() ([]byte, error) { return body, nil })

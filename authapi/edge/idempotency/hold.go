@@ -24,7 +24,7 @@ type Hold struct {
 // node fails before it has stored the response, a retry gets the hold and stores its own response.
 func (s *Store) DoHold(c *edge.Call, log *cluster.Client, body []byte, hold Hold) error {
 	index, ok := s.state.(cluster.AnswerIndex)
-	if !ok || len(c.Header.Values(header.IdempotencyKey)) == 0 || s.state.Level() < state.Level13 {
+	if !ok || len(c.Header.Values(header.IdempotencyKey)) == 0 {
 		return s.Do(c, log, body, func() error { return hold.Open(nil) })
 	}
 	once, err := s.begin(c, func() ([]byte, error) { return body, nil })

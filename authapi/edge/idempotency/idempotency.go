@@ -161,22 +161,17 @@ func (o *Once) Record(status int, response any) (*state.Idempotency, error) {
 	if err != nil {
 		return nil, err
 	}
-	if o.store.state.Level() >= state.Level3 { // an older node cannot open a sealed response
-		if body, err = o.seal(body); err != nil {
-			return nil, err
-		}
+	if body, err = o.seal(body); err != nil {
+		return nil, err
 	}
 	sealed, err := o.store.sealer.Seal(o.purpose(), body)
 	if err != nil {
 		return nil, err
 	}
-	record := &state.Idempotency{
+	return &state.Idempotency{
 		Scope: o.scope[:], Fingerprint: o.fingerprint, Status: status, SealedBody: sealed, CreatedAt: o.call.Now.UnixMilli(),
-	}
-	if o.store.state.Level() >= state.TenantLevel {
-		record.OrganizationID = o.call.Principal.OrganizationID
-	}
-	return record, nil
+		OrganizationID: o.call.Principal.OrganizationID,
+	}, nil
 }
 
 func (o *Once) purpose() string { return credential.AnswerPurpose(o.scope[:]) }

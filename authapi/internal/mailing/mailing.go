@@ -69,22 +69,15 @@ type Service struct{ cfg Config }
 // New returns the Service for cfg. It starts no goroutines.
 func New(cfg Config) *Service { return &Service{cfg} }
 
-// Configured reports whether the node has [mail], whatever the cluster's level.
+// Configured reports whether the node has [mail].
 func (s *Service) Configured() bool { return s.cfg.Sender != nil }
 
-// InForce reports whether the node has [mail], and every member knows the commands that mailed codes need.
-func (s *Service) InForce() bool { return s.Configured() && s.cfg.State.Level() >= state.Level10 }
-
-// Ready returns nil if mail is in force. Otherwise it returns the 404 mail_not_configured.
+// Ready returns nil if the node has [mail]. Otherwise it returns the 404 mail_not_configured.
 func (s *Service) Ready() error {
-	if s.InForce() {
+	if s.Configured() {
 		return nil
 	}
-	detail := "this service sends no mail, because its configuration has no [mail]; ask its operator"
-	if s.Configured() {
-		detail = "this service sends no mail until its upgrade is finished; try again later"
-	}
-	return web.NewProblem(http.StatusNotFound, "mail_not_configured", detail)
+	return web.NewProblem(http.StatusNotFound, "mail_not_configured", "this service sends no mail, because its configuration has no [mail]; ask its operator")
 }
 
 // Link returns the URL that a mail of this kind leads to. code may be empty. It is in the fragment, which browsers do not send.

@@ -4,8 +4,6 @@ import (
 	"hash/maphash"
 	"math"
 	"time"
-
-	"sluice/raftfsm/state"
 )
 
 // firstDraft is the lowest number of a draft's batch. Drafts sort after the other batches of their run.
@@ -63,7 +61,7 @@ func (d *Draft) erase(s *shard) {
 }
 
 // Commit counts r in place of the draft, and may change r. It counts in the way that a quota does, so that a report
-// agrees with the quota's periods. The request belongs to the hour of its admission, and so does its cost, except for lateUnits.
+// agrees with the quota's periods. The request belongs to the hour of its admission, and so does its cost, unless that is overdue.
 func (d *Draft) Commit(r *Request, now time.Time) {
 	m := d.meter
 	s, hash := m.shardOf(maphash.String(m.seed, r.Subject))
@@ -76,25 +74,14 @@ func (d *Draft) Commit(r *Request, now time.Time) {
 		return
 	}
 	for i, c := range r.Charges {
-		if late := m.lateUnits(c); late > 0 {
+		if c.Overdue && c.Units > 0 {
 			excess := Request{Who: r.Who, TimeZone: r.TimeZone, Route: r.Route, Tag: r.Tag, onlyUnits: true}
-			excess.Charges = []Charge{{Policy: c.Policy, Units: late, Unstated: c.Unstated}}
+			excess.Charges = []Charge{{Policy: c.Policy, Units: c.Units, Unstated: c.Unstated}}
 			m.writeOrLose(s, &excess, hash, time.UnixMilli(c.At))
-			r.Charges[i].Units -= late
+			r.Charges[i].Units = 0
 		}
 	}
 	m.writeOrLose(s, r, hash, d.began)
-}
-
-// lateUnits returns the units of a charge that a quota bills when they become known, and not in the period of the admission.
-func (m *Meter) lateUnits(c Charge) int64 {
-	switch {
-	case c.Overdue:
-		return c.Units
-	case m.level() < state.Level10:
-		return max(c.Units-c.Advance, 0)
-	}
-	return 0
 }
 
 // FinalUntil returns the last second of the earliest hour in which a running request will count, in Unix milliseconds.

@@ -12,7 +12,7 @@ import (
 func TestMeter_NeverSendsADamagedCount(t *testing.T) {
 	t.Parallel()
 	m, _ := Open("", "", noon)
-	m.Configure(func() uint64 { return state.Level }, Zone{})
+	m.Configure(Zone{})
 	for i := range 37 {
 		r := sold()
 		r.Outcome = i % 3

@@ -69,7 +69,6 @@ type Meter struct {
 	lost     atomic.Uint64
 	damaged  atomic.Uint64
 	status   status
-	level    func() uint64 // see Configure
 	zone     Zone
 	shares   [4096]atomic.Int64 // bytes in the open batch, by the hash of their organization
 	drafts   atomic.Uint64      // how many were made
@@ -138,13 +137,10 @@ func (m *Meter) dropDrafts() {
 	m.closed = kept
 }
 
-// Configure tells the meter how to read the cluster's level, and where hours begin. Call it before the first request. Without it,
-// or below state.UsageLabelsLevel, the meter counts only requests, by the hours of UTC. Older versions can send such a journal.
-func (m *Meter) Configure(level func() uint64, zone Zone) { m.level, m.zone = level, zone }
+// Configure tells the meter where hours begin. Call it before the first request.
+func (m *Meter) Configure(zone Zone) { m.zone = zone }
 
-func (m *Meter) labeled() bool {
-	return m.level != nil && !m.usesOnly && m.level() >= state.UsageLabelsLevel
-}
+func (m *Meter) labeled() bool { return !m.usesOnly }
 
 // ForUses returns a meter in memory for a server that keeps no usage. It sends only the uses of keys, as a record for each key.
 // So readers need not ask it for what it has not sent.

@@ -67,7 +67,7 @@ func (c cluster) propose(cmd state.Command) (state.Result, error) {
 // after sends what m has, and returns the sums of the day of noon and the next.
 func (c cluster) after(m *Meter) map[Who]state.UsageCounts {
 	c.t.Helper()
-	if err := m.Send(state.Level, c.propose); err != nil || m.Bytes() != 0 {
+	if err := m.Send(c.propose); err != nil || m.Bytes() != 0 {
 		c.t.Fatalf("Send: %v, and %d bytes stay", err, m.Bytes())
 	}
 	sums := map[Who]state.UsageCounts{}
@@ -114,7 +114,7 @@ func TestMeter_ExactThroughFailuresAndKills(t *testing.T) {
 			want[who] = sum
 		}
 		left := random.IntN(14)
-		m.Send(state.Level, func(cmd state.Command) (state.Result, error) {
+		m.Send(func(cmd state.Command) (state.Result, error) {
 			if left--; left >= 0 {
 				return c.propose(cmd)
 			}
@@ -145,7 +145,7 @@ func TestMeter_GoesOnWhereItBrokeOff(t *testing.T) {
 	sends := 0
 	for ; m.Bytes() > 0 && sends < 100; sends++ {
 		before := c.Index()
-		m.Send(state.Level, func(cmd state.Command) (state.Result, error) {
+		m.Send(func(cmd state.Command) (state.Result, error) {
 			if c.Index() > before {
 				return state.Result{}, state.ErrUnknown
 			}
@@ -176,7 +176,7 @@ func TestMeter_SendsInParts(t *testing.T) {
 		rows := 0
 		for _, fraction := range []float64{0.25, 0.25, 0.5, 0.75} {
 			count(100)
-			done, err := m.SendClosed(state.Level, fraction, func(cmd state.Command) (state.Result, error) {
+			done, err := m.SendClosed(fraction, func(cmd state.Command) (state.Result, error) {
 				result, err := c.propose(cmd)
 				rows += result.Count
 				return result, err
@@ -188,7 +188,7 @@ func TestMeter_SendsInParts(t *testing.T) {
 		}
 		if killed {
 			m = reopen(t, onDisk(t, m))
-		} else if done, err := m.SendClosed(state.Level, 1.1, c.propose); !done || err != nil || m.Backlog().Entries != 100 {
+		} else if done, err := m.SendClosed(1.1, c.propose); !done || err != nil || m.Backlog().Entries != 100 {
 			t.Fatalf("the rest: done %v, %v; %d entries stay, want the 100 of the open batch", done, err, m.Backlog().Entries)
 		}
 		if !maps.Equal(c.after(m), want) {
@@ -244,7 +244,7 @@ func TestMeter_CountsWhileItSends(t *testing.T) {
 			for i := range 5000 {
 				if m.Count(sender(i%50), state.UsageAdmitted, noon, Use{noon, client}); i%700 == 0 {
 					m.Reserve()
-					m.Send(uint64(3+i/700%3), c.propose)
+					m.Send(c.propose)
 					m.Unsent([]string{sender(0).Subject})
 				}
 			}
@@ -279,7 +279,7 @@ func TestMeter_CostsByKeysAndNotByRequests(t *testing.T) {
 		t.Errorf("%d entries for %d keys", got, keys)
 	}
 	size := 0
-	err := m.Send(state.Level, func(cmd state.Command) (state.Result, error) {
+	err := m.Send(func(cmd state.Command) (state.Result, error) {
 		data, _ := state.Encode(state.Envelope{Command: cmd})
 		size += len(data)
 		return c.propose(cmd)
@@ -383,7 +383,7 @@ func FuzzJournal(f *testing.F) {
 	m, _ := Open("", "", noon)
 	m.Count(sender(1), state.UsageAdmitted, noon, Use{noon, client})
 	m.Count(sender(1), state.UsageFailed, noon.Add(time.Hour), Use{noon.Add(time.Hour), client})
-	m.Configure(func() uint64 { return state.Level }, Zone{})
+	m.Configure(Zone{})
 	m.Record(new(sold()), noon)
 	f.Add(bytes.TrimRight(m.journal.page(0), "\x00"))
 	f.Fuzz(func(t *testing.T, data []byte) {

@@ -41,8 +41,7 @@ type Charge struct {
 	Unstated bool // the answer stated no final cost, so Units is an estimate or was waived
 	// Only a Draft reads the other fields. Overdue means that the request's period had stopped waiting for Units.
 	Overdue bool
-	// Advance was taken at admission. Units became known at At, in Unix milliseconds.
-	Advance, At int64
+	At      int64 // when Units became known, in Unix milliseconds
 }
 
 // Count is [Meter.Record] for a request without a route. It costs one unit if it was admitted.
@@ -181,7 +180,7 @@ func (w *writer) addUnits(r *Request, l labels) bool {
 // reports without a policy. It reports whether that had room.
 func (w *writer) addUnstated(r *Request, l labels) bool {
 	unstated := slices.ContainsFunc(r.Charges, func(c Charge) bool { return c.Unstated })
-	if !unstated || w.meter.level() < state.UnstatedLevel {
+	if !unstated {
 		return true
 	}
 	whole := true

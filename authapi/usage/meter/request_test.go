@@ -13,10 +13,10 @@ import (
 	"sluice/raftfsm/state"
 )
 
-func atLevel(t *testing.T, level uint64) *Meter {
+func inKolkata(t *testing.T) *Meter {
 	m := reopen(t, nil)
 	zone, _ := NewZone("Asia/Kolkata")
-	m.Configure(func() uint64 { return level }, zone)
+	m.Configure(zone)
 	return m
 }
 
@@ -53,23 +53,22 @@ func sold() Request {
 	return Request{Who: sender(1), Use: Use{noon, client}, Route: "chat", Tag: "large", Units: 5, Charges: []Charge{{Policy: "tokens", Units: 1e12}}}
 }
 
-func TestCellOf_FollowsTheOwnerFromLevel6(t *testing.T) {
+func TestCellOf_FollowsTheOwner(t *testing.T) {
 	at := noon.Truncate(time.Hour).Unix() + 10*60 // the meter's own hours begin at half past
-	for level, want := range map[uint64][3]int64{5: {-40, 20, 0}, 6: {-10, 20, 15 * 60}} {
-		m, r := atLevel(t, level), sold()
-		r.TimeZone = "Asia/Tokyo"
-		start, day := m.cellOf(at, r.TimeZone)
-		if got := [3]int64{(start - at) / 60, (m.cellEnd(at, r.TimeZone) - at) / 60, int64(day.Minute())}; got != want {
-			t.Errorf("level %d: start, end and midnight are at the minutes %v, want %v", level, got, want)
-		}
-		if n := testing.AllocsPerRun(9, func() { m.Record(&r, noon) }); n != 0 {
-			t.Errorf("level %d: %v allocations", level, n)
-		}
+	m, r := inKolkata(t), sold()
+	r.TimeZone = "Asia/Tokyo"
+	start, day := m.cellOf(at, r.TimeZone)
+	got, want := [3]int64{(start - at) / 60, (m.cellEnd(at, r.TimeZone) - at) / 60, int64(day.Minute())}, [3]int64{-10, 20, 15 * 60}
+	if got != want {
+		t.Errorf("start, end and midnight are at the minutes %v, want %v", got, want)
+	}
+	if n := testing.AllocsPerRun(9, func() { m.Record(&r, noon) }); n != 0 {
+		t.Errorf("%v allocations", n)
 	}
 }
 
 func TestRecord_UnitsOutliveAKill(t *testing.T) {
-	m, r := atLevel(t, 5), sold()
+	m, r := inKolkata(t), sold()
 	if n := testing.AllocsPerRun(9, func() { m.Record(&r, noon) }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
@@ -79,28 +78,23 @@ func TestRecord_UnitsOutliveAKill(t *testing.T) {
 	c.wantUses(m, map[Who]state.UsageCounts{r.Who: {10}})
 }
 
-func TestRecord_UnstatedOutlivesAKillFromLevel8(t *testing.T) {
-	for level, want := range map[uint64]map[string]state.UsageCounts{
-		state.Level7: {}, // older nodes would report such rows as requests
-		state.Level8: {"": {10, 50}, "tokens": {10, 1e13}, "waived": {10, 0}},
-	} {
-		m, r := atLevel(t, level), sold()
-		r.Outcome = state.UsageFailed
-		r.Charges[0].Unstated = true
-		r.Charges = append(r.Charges, Charge{Policy: "waived", Unstated: true}, Charge{Policy: "fixed", Units: 3})
-		if n := testing.AllocsPerRun(9, func() { m.Record(&r, noon) }); n != 0 {
-			t.Errorf("level %d: %v allocations, want none", level, n)
+func TestRecord_UnstatedOutlivesAKill(t *testing.T) {
+	m, r := inKolkata(t), sold()
+	r.Outcome = state.UsageFailed
+	r.Charges[0].Unstated = true
+	r.Charges = append(r.Charges, Charge{Policy: "waived", Unstated: true}, Charge{Policy: "fixed", Units: 3})
+	if n := testing.AllocsPerRun(9, func() { m.Record(&r, noon) }); n != 0 {
+		t.Errorf("%v allocations, want none", n)
+	}
+	c, got := newCluster(t), map[string]state.UsageCounts{}
+	c.after(crash(t, m, "boot"))
+	c.EachUsage(state.UsageDay(uint16(noon.Unix()/86400)), func(name state.UsageName, cells state.UsageCells) {
+		if l := name.Labels(); l.Measure == state.MeasureUnstated {
+			got[string(l.Policy)] = cells.Total()
 		}
-		c, got := newCluster(t), map[string]state.UsageCounts{}
-		c.after(crash(t, m, "boot"))
-		c.EachUsage(state.UsageDay(uint16(noon.Unix()/86400)), func(name state.UsageName, cells state.UsageCells) {
-			if l := name.Labels(); l.Measure == state.MeasureUnstated {
-				got[string(l.Policy)] = cells.Total()
-			}
-		})
-		if !maps.Equal(got, want) {
-			t.Errorf("level %d: the unstated requests and units are %v, want %v", level, got, want)
-		}
+	})
+	if want := (map[string]state.UsageCounts{"": {10, 50}, "tokens": {10, 1e13}, "waived": {10, 0}}); !maps.Equal(got, want) {
+		t.Errorf("the unstated requests and units are %v, want %v", got, want)
 	}
 }
 
@@ -108,27 +102,15 @@ func TestRecord_LongestNames(t *testing.T) {
 	t.Parallel()
 	long := strings.Repeat("ö", 256)
 	r := Request{Who: Who{long, long, long}, Route: long, Tag: "\x00" + long, Units: 1, Charges: []Charge{{Policy: long, Units: 3}}}
-	m := atLevel(t, 5)
+	m := inKolkata(t)
 	m.Record(&r, noon)
 	cut := long[:maxRoute] + ",\uFFFD" + long[:96]
 	newCluster(t).wantRows(m, map[string]uint64{cut + ",0,": 1, cut + ",2," + long[:maxPolicy]: 3})
-
-	m = atLevel(t, 4)
-	m.Record(&r, noon)
-	m.Record(new(sold()), noon)
-	m.journal.eachEntry(m.journal.batches()[0], func(_ uint32, e entry) {
-		if name := e.name(); len(name) > state.MaxUsageName || slices.Contains(name[2:], 1) || e.counts()[0] != 1 {
-			t.Errorf("level 4 cannot read %q", name)
-		}
-	})
-	if got := m.Backlog().Entries; got != 2 {
-		t.Errorf("%d entries at level 4, want 2", got)
-	}
 }
 
 func TestDraft_CountsOnce(t *testing.T) {
 	t.Parallel()
-	m, r := atLevel(t, 5), Request{Who: sender(1), Units: 1}
+	m, r := inKolkata(t), Request{Who: sender(1), Units: 1}
 	d := m.NewDraft(noon)
 	d.Write(&r)
 	r.Charges = []Charge{{Policy: "tokens", Units: 2000}}
@@ -142,18 +124,9 @@ func TestDraft_CountsOnce(t *testing.T) {
 	}
 }
 
-func TestDraft_SplitsACostAsTheQuotasOfItsLevelDo(t *testing.T) {
-	t.Parallel()
-	for level, want := range map[uint64]int64{state.Level9: 500, state.Level10: 0} {
-		if got := atLevel(t, level).lateUnits(Charge{Units: 700, Advance: 200}); got != want {
-			t.Errorf("level %d: %d units count after the admission, want %d", level, got, want)
-		}
-	}
-}
-
 func TestRecord_OneOrganizationCannotFillTheJournal(t *testing.T) {
 	t.Parallel()
-	m, flood, quiet := atLevel(t, 5), Who{"org_flood", strings.Repeat("x", 800), "key_a"}, sender(1)
+	m, flood, quiet := inKolkata(t), Who{"org_flood", strings.Repeat("x", 800), "key_a"}, sender(1)
 	for m.share(0, quiet.Organization) == m.share(0, flood.Organization) {
 		quiet.Organization += "x"
 	}
@@ -184,7 +157,7 @@ func TestSendGaps(t *testing.T) {
 			t.Errorf("%s: %+v, %v; want %+v", what, got.Gaps, err, gaps)
 		}
 	}
-	m, at := atLevel(t, 5), noon.UnixMilli()
+	m, at := inKolkata(t), noon.UnixMilli()
 	m.Sync(noon.Add(time.Minute))
 	want("a kill", crash(t, m, "boot"))
 	cut := crash(t, crash(t, m, "second boot"), "second boot")
@@ -211,7 +184,7 @@ func BenchmarkRecord(b *testing.B) {
 	for name, r := range map[string]Request{"plain": {Who: sender(0), Use: Use{noon, client}, Units: 1}, "tag_cost_and_policy": sold()} {
 		b.Run(name, func(b *testing.B) {
 			m, _ := Open("", "", noon)
-			m.Configure(func() uint64 { return state.Level }, Zone{})
+			m.Configure(Zone{})
 			b.ReportAllocs()
 			for b.Loop() {
 				m.Record(&r, noon)

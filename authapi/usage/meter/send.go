@@ -43,23 +43,15 @@ type Propose func(state.Command) (state.Result, error)
 // batch may take longer than any one call has.
 //
 // If the level is too low for state.AddUsage, Send sends only the uses of keys. The counts then stay in the journal.
-func (m *Meter) Send(level uint64, propose Propose) error {
+func (m *Meter) Send(propose Propose) error {
 	m.sending.Lock()
 	defer m.sending.Unlock()
-	if level < state.LevelOf(state.TypeAddUsage) && !m.usesOnly {
-		for _, b := range m.closed {
-			if err := m.recordUses(b.id, propose); err != nil {
-				return err
-			}
-		}
-		return m.recordUses(m.open, propose)
-	}
 	// While the cluster takes nothing, the open batch stays open. Each attempt would otherwise cost new entries.
-	if err := m.sendClosed(level, 1, propose); err != nil {
+	if err := m.sendClosed(1, propose); err != nil {
 		return err
 	}
 	m.closeBatch()
-	return m.sendClosed(level, 1, propose)
+	return m.sendClosed(1, propose)
 }
 
 // CloseBatch closes the open batch for [Meter.SendClosed], and reports whether it did. It does not while an earlier batch is unsent.
@@ -75,10 +67,10 @@ func (m *Meter) CloseBatch() bool {
 
 // SendClosed is like [Meter.Send], but leaves the open batch alone. It stops once the cluster has this fraction of the closed batch,
 // counting earlier calls too. It reports whether nothing is left. The level must allow state.AddUsage.
-func (m *Meter) SendClosed(level uint64, fraction float64, propose Propose) (done bool, err error) {
+func (m *Meter) SendClosed(fraction float64, propose Propose) (done bool, err error) {
 	m.sending.Lock()
 	defer m.sending.Unlock()
-	err = m.sendClosed(level, fraction, propose)
+	err = m.sendClosed(fraction, propose)
 	return len(m.closed) == 0, err
 }
 
@@ -121,11 +113,11 @@ func newUpload(sorted []sortable, format rowFormat) *upload {
 }
 
 // sendClosed sends the closed batches up to a fraction. The uses are the first half of a batch, and the counts the second.
-func (m *Meter) sendClosed(level uint64, fraction float64, propose Propose) error {
+func (m *Meter) sendClosed(fraction float64, propose Propose) error {
 	for len(m.closed) > 0 {
 		b := m.closed[0]
 		if !m.head.usesSent {
-			if done, err := m.sendUses(b, level, 2*fraction, propose); !done {
+			if done, err := m.sendUses(b, 2*fraction, propose); !done {
 				return err
 			}
 			m.head = progress{usesSent: true}
@@ -151,8 +143,8 @@ func (m *Meter) release(b batch) {
 	m.journal.release(b)
 }
 
-func (m *Meter) sendUses(b batch, level uint64, fraction float64, propose Propose) (done bool, err error) {
-	if level < state.LevelOf(state.TypeAddKeyUses) || m.usesOnly {
+func (m *Meter) sendUses(b batch, fraction float64, propose Propose) (done bool, err error) {
+	if m.usesOnly {
 		err = m.recordUses(b.id, propose)
 		return err == nil, err
 	}

@@ -100,7 +100,7 @@ func TestBench_NamesAPIHostsIfARouteHidesTheAPI_Long(t *testing.T) {
 		server := httptest.NewServer(application)
 		defer server.Close()
 		file := filepath.Join(t.TempDir(), "settings.toml")
-		harness.WriteExample(t, file, harness.ReadPage(t, "docs/operate/bench.md").Blocks("toml")[0].Text+
+		harness.WriteExample(t, file, harness.ReadPage(t, "docs/reference/trials.md").Blocks("toml")[0].Text+
 			fmt.Sprintf("[[routes]]\nname = 'app'\npath = '/'\nupstream = %q\nrules = [{ methods = ['*'] }]\n", server.URL))
 		c.Operate(t, 1, "settings", "apply", file, "--yes", "--prune")
 		out, err := benchCommand(t, "accuracy --trials top-up --admin "+c.AdminURL(t, 1)).CombinedOutput()
@@ -182,7 +182,7 @@ func TestBench_NeedsOnlyTheAdminListener_Long(t *testing.T) {
 		}
 	}
 
-	apply(harness.ReadPage(t, "docs/operate/bench.md").Blocks("toml")[0].Text)
+	apply(harness.ReadPage(t, "docs/reference/trials.md").Blocks("toml")[0].Text)
 	if out, err := benchCommand(t, "accuracy --trials top-up"+admin).CombinedOutput(); err == nil || !strings.Contains(string(out), "trusted_proxies") {
 		t.Errorf("a trial from an untrusted address: %v\n%s", err, out)
 	}

@@ -29,7 +29,7 @@ var boundsWhenBusy = map[string]float64{
 	"processor time ÷ that of a rate":       2.5,
 }
 
-// TestBenchAccuracy_Balances_Long runs all trials as docs/operate/bench.md describes them, with real faults. With -v it prints the report.
+// TestBenchAccuracy_Balances_Long runs all trials as docs/reference/trials.md describes them, with real faults. With -v it prints the report.
 func TestBenchAccuracy_Balances_Long(t *testing.T) {
 	longtest.Skip(t)
 	// A dead node's slots return after dead_after, so that is short.
@@ -39,7 +39,7 @@ func TestBenchAccuracy_Balances_Long(t *testing.T) {
 		t.Fatal(err)
 	}
 	upstream, settings, output := fmt.Sprint("127.0.0.1:", port), filepath.Join(t.TempDir(), "trials.toml"), filepath.Join(t.TempDir(), "report.json")
-	harness.WriteExample(t, settings, strings.ReplaceAll(harness.ReadPage(t, "docs/operate/bench.md").Blocks("toml")[0].Text, "127.0.0.1:9777", upstream))
+	harness.WriteExample(t, settings, strings.ReplaceAll(harness.ReadPage(t, "docs/reference/trials.md").Blocks("toml")[0].Text, "127.0.0.1:9777", upstream))
 	seller := harness.Register(t, c.URLs[0])
 	c.Run(1, "settings", "apply", settings, "--yes", "--prune")
 	c.Run(1, "org", "set-seller", seller.Organization)

@@ -473,7 +473,7 @@ type KeyCheck struct {
 	// IP The client's address. Required for keys and routes with `allowed_networks`.
 	IP string `json:"ip,omitzero"`
 
-	// IPIsProxy Whether `ip` is the address of a proxy, and not of its client. A route or a key with `allowed_networks` then refuses the request. Nodes before 0.12.0 reject this field.
+	// IPIsProxy Whether `ip` is the address of a proxy, and not of its client. A route or a key with `allowed_networks` then refuses the request.
 	IPIsProxy bool `json:"ip_is_proxy,omitzero"`
 
 	// Method The HTTP method of the client's request, in capitals. It is required if the route's rules differ by method. Without it, policies with `methods` all count.

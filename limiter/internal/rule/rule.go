@@ -107,8 +107,6 @@ type Ticket struct {
 	Since uint64
 	// Isolated is true if a quota admitted the charge without an allowance, because the log did not answer.
 	Isolated bool
-	// Booked is true if such a charge counts in a quota.Booking.
-	Booked bool
 	// Held is true if a quota holds the charge as an advance, and has spent nothing yet.
 	Held bool
 	// Overdue is all that a settlement leaves of a quota's ticket. It is true if the charge's period had stopped waiting for it.

@@ -87,10 +87,6 @@ type State struct {
 	StandIns []StandIn
 	// Quotas is true once the cluster's log keeps the quotas. Until then, the ledger decides the charges that name a quota.
 	Quotas bool
-	// RecordGrants is true from level 8 on. The records file then keeps grants, which earlier versions cannot read.
-	RecordGrants bool
-	// ReportJumps is true from level 9 on. The log then takes Loss.Jumps.
-	ReportJumps bool
 	// Strict is true from level 16 on. A sliding window then keeps its limit in every span of one window, not only in 16
 	// consecutive subwindows. That needs packets which earlier versions cannot read.
 	Strict bool

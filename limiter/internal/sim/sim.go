@@ -76,7 +76,6 @@ type SimOptions struct {
 	lateHighWater bool // true if the high-water mark on disk is the current time, instead of ahead of it
 	oneEpoch      bool // true if the disk keeps only the period since the last jump of the clock
 	Pledges       bool // true if calendar weeks, months and years use pledges
-	level7        bool // true if the cluster's level is below 8
 	Level15       bool // true if the cluster's level is below 16 until opRaise
 	unfenced      bool // true if the log wrongly accepts pledges from a node that already has an heir
 	crowded       bool // true if the token files have no free slots
@@ -402,9 +401,7 @@ func (s *Sim) CommitRoster() {
 	}
 	r := rule.Roster{Index: uint64(len(s.Log) + 1), FromMillis: s.Horizon, Whole: s.opt.Whole}
 	st.Quotas = st.Quotas || !s.opt.Pledges // Pledges exist only below level 5.
-	st.RecordGrants = st.Quotas && !s.opt.level7
-	st.ReportJumps = st.RecordGrants
-	st.Strict = st.Strict || (st.RecordGrants && !s.opt.Level15)
+	st.Strict = st.Strict || (st.Quotas && !s.opt.Level15)
 	for _, i := range s.Members {
 		r.Nodes = append(r.Nodes, fmt.Sprintf("n%d", i))
 	}

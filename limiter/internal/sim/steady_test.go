@@ -3,7 +3,6 @@ package sim
 import (
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"testing"
 
 	"sluice/limiter/internal/rule"
@@ -422,11 +421,6 @@ func TestLedger_GrantsOutlastRestarts(t *testing.T) {
 		if s := p.Run(false); s.Failure != "" || recordedGrants(s) == 0 {
 			t.Errorf("start mode %d: %d grants are recorded, want some. %s", how, recordedGrants(s), s.Failure)
 		}
-	}
-	p := outageSchedule(1)
-	p.Opt.level7 = true
-	if s := p.Run(false); recordedGrants(s) > 0 || !strings.HasPrefix(s.Failure, "I7") {
-		t.Errorf("at level 7, %d grants are recorded and the failure is %q, want none and I7", recordedGrants(s), s.Failure)
 	}
 }
 

@@ -120,9 +120,6 @@ func (tb *Table) jumpOf(epoch *clock.Epoch) rule.Jump {
 
 // Jumps returns the field Jumps of this node's rule.Loss at the time ms, in Unix milliseconds.
 func (tb *Table) Jumps(v *roster.View, ms int64) (list []rule.Jump) {
-	if !v.State.ReportJumps {
-		return nil
-	}
 	if v.OwnLoss != nil {
 		list = slices.DeleteFunc(slices.Clone(v.OwnLoss.Jumps), func(j rule.Jump) bool { return !j.Restored })
 		list = list[max(len(list)+clock.MaxEpochs-rule.MaxJumps, 0):]

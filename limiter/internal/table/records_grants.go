@@ -93,7 +93,7 @@ func (b *Bucket) RecordsGrants() bool { return !b.Span.Short() }
 
 // PersistGrant writes the transfer counter c of win to the records file, if c counts a grant. A giver must persist its debit first.
 func (tb *Table) PersistGrant(b *Bucket, win *Subwindow, c *wire.TransferCounter) {
-	if c.Kind == wire.TransferGrant && tb.Records != nil && b.RecordsGrants() && tb.View.Load().State.RecordGrants {
+	if c.Kind == wire.TransferGrant && tb.Records != nil && b.RecordsGrants() {
 		tb.Records.putGrant(b, grantRecord{n: win.N, peer: tb.Peers.At(c.Peer).Hash, counter: *c})
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"sluice/raftfsm/state"
 )
 
 func TestAccess_Settings(t *testing.T) {
@@ -27,8 +29,8 @@ func TestAccess_Settings(t *testing.T) {
 	}
 	for _, more := range []string{"forward_token = true", "allowed_networks = ['192.0.2.1', '::ffff:10.0.0.0/104']"} {
 		live, err := cfg.WithSettings("new.toml", modelRoute+more)
-		if err != nil || live.Level() != 11 {
-			t.Errorf("%q: got level %d and %v, want level 11", more, live.Level(), err)
+		if err != nil || live.Level() != state.Floor {
+			t.Errorf("%q: got level %d and %v, want the floor", more, live.Level(), err)
 		}
 	}
 }

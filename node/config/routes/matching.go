@@ -21,8 +21,8 @@ func (r *Entry) place() string {
 
 // AnonymousLimit takes the place of limits.anonymous at a route. The zero value leaves that in force.
 type AnonymousLimit struct {
-	Limit  int64             `toml:"limit" level:"6"`
-	Window tomlfile.Duration `toml:"window" level:"6"`
+	Limit  int64             `toml:"limit"`
+	Window tomlfile.Duration `toml:"window"`
 }
 
 // IsSet reports whether the route has its own limit.

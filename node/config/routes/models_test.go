@@ -7,6 +7,7 @@ import (
 
 	"sluice/node/config/routes"
 	"sluice/node/internal/finding"
+	"sluice/raftfsm/state"
 )
 
 const modelRoute = "[[routes]]\npath = '/v1'\nrules = [{ methods = ['POST'] }]\n"
@@ -49,8 +50,8 @@ func TestModelSettings_Live(t *testing.T) {
 		live, err := cfg.WithSettings("new.toml", modelRoute+more)
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", more, err, want)
-		} else if err == nil && live.Level() != 5 {
-			t.Errorf("%q needs level %d, want 5", more, live.Level())
+		} else if err == nil && live.Level() != state.Floor {
+			t.Errorf("%q needs level %d, want the floor", more, live.Level())
 		}
 	}
 }
@@ -79,7 +80,7 @@ func TestUpstreamHeaders_BadFile(t *testing.T) {
 	}
 }
 
-func TestSchemes_NeedLevel8(t *testing.T) {
+func TestSchemes_Load(t *testing.T) {
 	t.Parallel()
 	cfg, err := load(write(t, minimal))
 	if err != nil {
@@ -89,8 +90,8 @@ func TestSchemes_NeedLevel8(t *testing.T) {
 		live, err := cfg.WithSettings("new.toml", modelRoute+"credentials = "+list)
 		if err != nil {
 			t.Errorf("%s: %v", list, err)
-		} else if live.Level() != 8 {
-			t.Errorf("%s needs level %d, want 8", list, live.Level())
+		} else if live.Level() != state.Floor {
+			t.Errorf("%s needs level %d, want the floor", list, live.Level())
 		}
 	}
 }

@@ -69,11 +69,8 @@ func TestParent_TakesWhatIsOmitted(t *testing.T) {
 	if diff := cmp.Diff([]route.Route{deep, list[1], export}, list); diff != "" {
 		t.Errorf("the routes differ (-want +got):\n%s", diff)
 	}
-	if live.Level() != state.Level12 {
-		t.Errorf("got level %d, want 12", live.Level())
-	}
-	if got := applied(t, plainNode(t), routeList(app+plain+", bypasses = []")).Level(); got != state.Level12 {
-		t.Errorf("bypasses has level %d, want 12", got)
+	if live.Level() != state.Floor {
+		t.Errorf("got level %d, want the floor", live.Level())
 	}
 }
 

@@ -21,72 +21,72 @@ import (
 
 // Entry is one [[routes]] entry. The fields after Upstreams apply only to routes with upstreams.
 type Entry struct {
-	Name    string `toml:"name" level:"1"`
-	Host    string `toml:"host" level:"1"`
-	Path    string `toml:"path" level:"1"`  // prefix, by whole segments
-	Exact   bool   `toml:"exact" level:"6"` // nothing below Path
+	Name    string `toml:"name"`
+	Host    string `toml:"host"`
+	Path    string `toml:"path"`  // prefix, by whole segments
+	Exact   bool   `toml:"exact"` // nothing below Path
 	literal bool   // see KeepLiteral
 	// Parent names the route from which this one takes the settings that it omits; see [Inherit].
-	Parent    string `toml:"parent" level:"12"`
+	Parent    string `toml:"parent"`
 	resolved  bool   // Inherit has done that
 	inherited route.Inherited
 	// Bypasses names the routes whose guards this one may lack.
-	Bypasses []string `toml:"bypasses" level:"12"`
+	Bypasses []string `toml:"bypasses"`
 	// CaseSensitive says that the application tells paths apart by their case.
-	CaseSensitive bool `toml:"case_sensitive" level:"1"`
+	CaseSensitive bool `toml:"case_sensitive"`
 
-	Rules          []Rule         `toml:"rules" level:"1"`
-	AnonymousLimit AnonymousLimit `toml:"anonymous_limit" level:"6"`
+	Rules          []Rule         `toml:"rules"`
+	AnonymousLimit AnonymousLimit `toml:"anonymous_limit"`
 	// BasicLimit is false if the route's policies take the place of the basic limit. nil means true.
-	BasicLimit *bool `toml:"basic_limit" level:"8"`
+	BasicLimit *bool `toml:"basic_limit"`
 	// ForwardPreflights overrides cors.forward_preflights, unless it is nil.
-	ForwardPreflights *bool `toml:"forward_preflights" level:"11"`
+	ForwardPreflights *bool `toml:"forward_preflights"`
 	// ForwardToken gives the application another issuer's verified token.
-	ForwardToken bool `toml:"forward_token" level:"11"`
+	ForwardToken bool `toml:"forward_token"`
 	// AllowedNetworks is nil for all addresses. It is a pointer, because an empty list is an error and must not be shown.
-	AllowedNetworks *[]string `toml:"allowed_networks" level:"11"`
+	AllowedNetworks *[]string `toml:"allowed_networks"`
 	// Credentials are the places in which Sluice looks for a credential; see [authapi.Route].
-	Credentials        []string `toml:"credentials" level:"1"`
+	Credentials        []string `toml:"credentials"`
 	wroteNoCredentials bool     // the route has `credentials = []`
-	Cookies            bool     `toml:"cookies" level:"1"` // a session's cookie is a credential too
-	Upstream           string   `toml:"upstream" level:"1"`
-	Upstreams          []string `toml:"upstreams" level:"1"` // several in place of one, in turn
+	Cookies            bool     `toml:"cookies"` // a session's cookie is a credential too
+	Upstream           string   `toml:"upstream"`
+	Upstreams          []string `toml:"upstreams"` // several in place of one, in turn
 
-	Sticky         bool              `toml:"sticky" level:"8"`           // each caller stays with one of Upstreams
-	UpstreamCAFile string            `toml:"upstream_ca_file" level:"1"` // PEM; "": the system's
-	StripPrefix    bool              `toml:"strip_prefix" level:"1"`
-	PreserveHost   bool              `toml:"preserve_host" level:"1"` // the client's Host goes to upstreams
-	ConnectTimeout tomlfile.Duration `toml:"connect_timeout" level:"1"`
-	Timeout        tomlfile.Duration `toml:"timeout" level:"1"`      // until the answer's header
-	IdleTimeout    tomlfile.Duration `toml:"idle_timeout" level:"1"` // 0: timeout
-	MaxBodyBytes   int64             `toml:"max_body_bytes" level:"1"`
-	MaxAnswerBytes int64             `toml:"max_answer_bytes" level:"1"` // 0: any
-	MaxRequests    int               `toml:"max_requests" level:"1"`     // at once, to each upstream
-	Retries        int               `toml:"retries" level:"1"`
-	MaxFails       int               `toml:"max_fails" level:"1"` // in a row, until an upstream is left out
-	EjectTime      tomlfile.Duration `toml:"eject_time" level:"1"`
-	WebSocket      bool              `toml:"websocket" level:"1"`
-	WebSocketIdle  tomlfile.Duration `toml:"websocket_idle_timeout" level:"1"`
-	MaxWebSockets  int               `toml:"max_websockets" level:"1"`
-	CORS           CORS              `toml:"cors" level:"1"`
+	Sticky         bool              `toml:"sticky"`           // each caller stays with one of Upstreams
+	UpstreamCAFile string            `toml:"upstream_ca_file"` // PEM; "": the system's
+	StripPrefix    bool              `toml:"strip_prefix"`
+	PreserveHost   bool              `toml:"preserve_host"` // the client's Host goes to upstreams
+	ConnectTimeout tomlfile.Duration `toml:"connect_timeout"`
+	Timeout        tomlfile.Duration `toml:"timeout"`      // until the answer's header
+	IdleTimeout    tomlfile.Duration `toml:"idle_timeout"` // 0: timeout
+	MaxBodyBytes   int64             `toml:"max_body_bytes"`
+	MaxAnswerBytes int64             `toml:"max_answer_bytes"` // 0: any
+	MaxRequests    int               `toml:"max_requests"`     // at once, to each upstream
+	Retries        int               `toml:"retries"`
+	MaxFails       int               `toml:"max_fails"` // in a row, until an upstream is left out
+	EjectTime      tomlfile.Duration `toml:"eject_time"`
+	WebSocket      bool              `toml:"websocket"`
+	WebSocketIdle  tomlfile.Duration `toml:"websocket_idle_timeout"`
+	MaxWebSockets  int               `toml:"max_websockets"`
+	CORS           CORS              `toml:"cors"`
 
-	UpstreamHeaders string `toml:"upstream_headers" level:"5"` // the path of a file; an Entry never holds the secret
-	Errors          string `toml:"errors" level:"5"`
-	TagHeader       string `toml:"tag_header" level:"5"`
-	TagField        string `toml:"tag_field" level:"5"`
-	IncludeUsage    bool   `toml:"include_usage" level:"7"`
+	UpstreamHeaders string `toml:"upstream_headers"` // the path of a file; an Entry never holds the secret
+	Errors          string `toml:"errors"`
+	TagHeader       string `toml:"tag_header"`
+	TagField        string `toml:"tag_field"`
+	IncludeUsage    bool   `toml:"include_usage"`
 	wroteNoUsage    bool   // the route has `include_usage = false`
 
-	CancelOnDisconnect bool `toml:"cancel_on_disconnect" level:"8"`
+	CancelOnDisconnect bool `toml:"cancel_on_disconnect"`
 }
 
 // CORS lists the web pages that may call a gateway route. Without origins, the upstreams handle CORS themselves.
 type CORS struct {
-	Origins     []string          `toml:"origins" level:"1"`
-	Headers     []string          `toml:"headers" level:"1"` // of requests, besides those that the API takes
-	Expose      []string          `toml:"expose" level:"1"`  // of answers, besides those that Sluice sets
-	Credentials bool              `toml:"credentials" level:"1"`
-	MaxAge      tomlfile.Duration `toml:"max_age" level:"1"`
+	Origins     []string          `toml:"origins"`
+	Headers     []string          `toml:"headers"` // of requests, besides those that the API takes
+	Expose      []string          `toml:"expose"`  // of answers, besides those that Sluice sets
+	Credentials bool              `toml:"credentials"`
+	MaxAge      tomlfile.Duration `toml:"max_age"`
 }
 
 // apiName returns the name by which other settings refer to the route.
@@ -97,14 +97,14 @@ func (r *Entry) gateway() bool { return r.Upstream != "" || len(r.Upstreams) > 0
 
 // Rule says what requests of some methods need.
 type Rule struct {
-	Methods      []string `toml:"methods" level:"1"`
-	Scopes       []string `toml:"scopes" level:"1"`
-	Plans        []string `toml:"plans" level:"1"`        // names of [plans], or "none"; empty: all
-	Environments []string `toml:"environments" level:"5"` // "live", "test"; empty: both
-	Anonymous    bool     `toml:"anonymous" level:"1"`
-	Cost         int64    `toml:"cost" level:"1"`
+	Methods      []string `toml:"methods"`
+	Scopes       []string `toml:"scopes"`
+	Plans        []string `toml:"plans"`        // names of [plans], or "none"; empty: all
+	Environments []string `toml:"environments"` // "live", "test"; empty: both
+	Anonymous    bool     `toml:"anonymous"`
+	Cost         int64    `toml:"cost"`
 	// Require is nil if the rule takes every issuer's credentials. An empty list is a mistake.
-	Require *tomlfile.Tables `toml:"require" level:"11"`
+	Require *tomlfile.Tables `toml:"require"`
 }
 
 // AdmitsStrangers reports whether a new account is enough to pass. A rule that admits anonymous requests is open on purpose.

@@ -24,29 +24,19 @@ const (
 	censusRest = 16 * time.Second
 	// switchTimeout is how long a node waits for a roster to begin on its own clock, after it has begun on a caller's.
 	switchTimeout = time.Second
-	// lostEvery is how often a node looks for removed nodes without an heir.
-	lostEvery = 2 * time.Second
 )
 
-// KeepShares gets back what nodes that come and go would cost: the content of token buckets, and the shares of lost nodes in
-// long windows. It returns when ctx ends.
+// KeepShares gets back the content of token buckets that nodes which come and go would cost. It returns when ctx ends.
 func (d *Departure) KeepShares(ctx context.Context, lim *limiter.Limiter) {
 	changed, cancel := d.changes()
 	defer cancel()
-	var next, nextLost time.Time
+	var next time.Time
 	for rest := time.Second; ; {
 		if time.Now().After(next) && lim.TakeCensus(func(add func(string, []byte)) {
 			d.askMembers(ctx, pathCensus, struct{}{}, maxCensusBody, anyMember, add)
 			next, rest = time.Now().Add(rest), min(2*rest, censusRest)
 		}) {
 			rest = time.Second
-		}
-		if time.Now().After(nextLost) {
-			nextLost = time.Now().Add(lostEvery)
-			if err := d.inheritPledged(ctx, lim); err != nil && ctx.Err() == nil {
-				d.log.Warn("a removed node's shares are not taken over", "error", err)
-				nextLost = time.Now().Add(censusRest)
-			}
 		}
 		select {
 		case <-changed:

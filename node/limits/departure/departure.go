@@ -423,3 +423,13 @@ func (d *Departure) removeSelf(ctx context.Context, req leaveRequest) error {
 		}
 	}
 }
+
+func (d *Departure) commit(ctx context.Context, cmd state.Command) error {
+	ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
+	defer cancel()
+	result, err := d.replica.Propose(ctx, consensus.NewRequestID(), cmd)
+	if err == nil && result.Refused != "" {
+		return &state.Refusal{Code: result.Refused}
+	}
+	return err
+}

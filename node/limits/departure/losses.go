@@ -52,7 +52,7 @@ func (d *Departure) KeepLosses(ctx context.Context, lim *limiter.Limiter, tellLi
 			d.recoverLent(ctx, s)
 			askedStandIn = time.Now()
 		}
-		if d.fsm.Level() >= state.LevelOf(state.TypeReportLosses) && !lim.Leaving() {
+		if !lim.Leaving() {
 			tellLimiter()
 			err := d.adoptRemoved(ctx)
 			losses := lim.Losses()

@@ -49,7 +49,7 @@ var errStopping = &peer.RefusedError{Reason: "this node is stopping too"}
 // when the node has stopped serving. If it fails, the node's shares stay unused while it is down.
 func (d *Departure) FindStandIn(ctx context.Context) {
 	lim := d.limiter()
-	if lim == nil || d.replica.LeaderID() == "" || d.fsm.Level() < state.LevelOf(state.TypeSetStandIn) || !d.majorityStays() {
+	if lim == nil || d.replica.LeaderID() == "" || !d.majorityStays() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, standInTimeout)

@@ -25,7 +25,7 @@ func (p *Pruner) watchLosses(ctx context.Context) {
 // next change. It reads the balances only if a node was lost since the last call.
 func (p *Pruner) BookLosses(ctx context.Context) error {
 	book, err := quota.Read[quota.Book](p.View, quota.BookKey())
-	if err != nil || len(book.Unbooked()) == 0 || p.Level() < quota.LossesLevel {
+	if err != nil || len(book.Unbooked()) == 0 {
 		return err
 	}
 	for after := (quota.ID{}); ctx.Err() == nil; {

@@ -20,47 +20,45 @@ import (
 func TestPruner_BooksTheLossesOfIdleBalances(t *testing.T) {
 	t.Parallel()
 	const balances = quota.MaxLosses + 6
-	for level, want := range map[uint64]int{state.Level6: 0, state.Level7: balances} {
-		f := fsmtest.Fresh(t)
-		f.Must(state.RaiseLevel{Level: level})
-		f.Must(state.Horizon{Until: f.Now + 600_000})
-		f.Register("a")
-		var items []quota.Item
-		for i := range balances {
-			name := quota.BalanceName{Organization: "org_a", Policy: "credits", By: quota.ByOwner, Subject: fmt.Sprint(i)}
-			f.ChangeBalance(quota.BalanceChange{Name: name, Create: true})
-			f.ChangeBalance(quota.BalanceChange{Name: name, Grant: &quota.NewGrant{Reference: "pay", Amount: 100}})
-			items = append(items, quota.Item{Quota: name.ID(), Need: 7})
-		}
-		for _, node := range []string{"node_a", "node_b"} {
-			f.Must(state.SyncQuotas{Node: node, Sync: quota.Encode(quota.Sync{Number: 1, File: 1, At: f.Now, Items: items})})
-		}
-		for _, node := range []string{"node_a", "node_b"} { // both lose power
-			f.Must(state.SyncQuotas{Node: node, Sync: quota.Encode(quota.Sync{Number: 2, File: 2})})
-		}
+	f := fsmtest.Fresh(t)
+	f.Must(state.RaiseLevel{Level: state.Level})
+	f.Must(state.Horizon{Until: f.Now + 600_000})
+	f.Register("a")
+	var items []quota.Item
+	for i := range balances {
+		name := quota.BalanceName{Organization: "org_a", Policy: "credits", By: quota.ByOwner, Subject: fmt.Sprint(i)}
+		f.ChangeBalance(quota.BalanceChange{Name: name, Create: true})
+		f.ChangeBalance(quota.BalanceChange{Name: name, Grant: &quota.NewGrant{Reference: "pay", Amount: 100}})
+		items = append(items, quota.Item{Quota: name.ID(), Need: 7})
+	}
+	for _, node := range []string{"node_a", "node_b"} {
+		f.Must(state.SyncQuotas{Node: node, Sync: quota.Encode(quota.Sync{Number: 1, File: 1, At: f.Now, Items: items})})
+	}
+	for _, node := range []string{"node_a", "node_b"} { // both lose power
+		f.Must(state.SyncQuotas{Node: node, Sync: quota.Encode(quota.Sync{Number: 2, File: 2})})
+	}
 
-		commands := 0
-		p := quotas.Pruner{View: f.View, Level: func() uint64 { return level },
-			Propose: func(_ context.Context, _ [16]byte, c state.Command) (state.Result, error) {
-				commands++
-				return f.Must(c), nil
-			}}
-		for range 2 {
-			commands = 0
-			if err := p.BookLosses(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+	commands := 0
+	p := quotas.Pruner{View: f.View,
+		Propose: func(_ context.Context, _ [16]byte, c state.Command) (state.Result, error) {
+			commands++
+			return f.Must(c), nil
+		}}
+	for range 2 {
+		commands = 0
+		if err := p.BookLosses(t.Context()); err != nil {
+			t.Fatal(err)
 		}
-		if commands != 0 {
-			t.Errorf("level %d: a second call proposed %d commands, want none", level, commands)
-		}
-		if events, _ := f.Audit(state.AuditFilter{Event: "balance.in_doubt"}, "", 1000); len(events) != 2*want {
-			t.Errorf("level %d: got %d events, want %d", level, len(events), 2*want)
-		}
-		book := fsmtest.Get[*quota.Book](t)(quota.Read[quota.Book](f.View, quota.BookKey()))
-		if h := book.Lost[1]; h.Balances != int64(want) || h.Prepaid != int64(7*want) {
-			t.Errorf("level %d: got %+v, want 7 units of each of %d balances", level, h, want)
-		}
+	}
+	if commands != 0 {
+		t.Errorf("a second call proposed %d commands, want none", commands)
+	}
+	if events, _ := f.Audit(state.AuditFilter{Event: "balance.in_doubt"}, "", 1000); len(events) != 2*balances {
+		t.Errorf("got %d events, want %d", len(events), 2*balances)
+	}
+	book := fsmtest.Get[*quota.Book](t)(quota.Read[quota.Book](f.View, quota.BookKey()))
+	if h := book.Lost[1]; h.Balances != balances || h.Prepaid != 7*balances {
+		t.Errorf("got %+v, want 7 units of each of %d balances", h, balances)
 	}
 }
 

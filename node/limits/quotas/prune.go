@@ -30,8 +30,6 @@ const (
 type Pruner struct {
 	View    *raftfsm.View
 	Propose func(context.Context, [16]byte, state.Command) (state.Result, error)
-	// Level returns the cluster's level.
-	Level func() uint64
 	// Leads reports whether this node is the leader.
 	Leads func() bool
 	// ClockConfirmed reports whether Clock is reliable enough to delete records by age.

@@ -89,7 +89,7 @@ func (p *Pruner) Sweep(ctx context.Context, lapses []quota.Lapse) (more bool, er
 
 // proposer returns the dates for a command. If they turn out to be wrong, the next sweep or pass repeats the command.
 func (p *Pruner) proposer() (quota.Proposer, error) {
-	return quota.NewProposer(p.View.Quota, p.View.Level(), p.Clock().UnixMilli(), false)
+	return quota.NewProposer(p.View.Quota, p.Clock().UnixMilli(), false)
 }
 
 // BalancePage is like Page, for the list of balances and for their entries. It deletes a balance if its key or organization has been

@@ -23,19 +23,16 @@ type Account struct {
 	// Silent reports whether a member's share is out of reach. unheard is true if this node does not hear the member's gossip.
 	// The default returns unheard.
 	Silent func(node string, unheard bool) bool
-	// Restorable is true if the cluster's level allows a restore.
-	Restorable bool
 	// Serves is true if the nodes spend missing shares once more (on_failure = "serve").
 	Serves bool
 
-	shares      state.LimiterState // as the log has it
-	unreported  bool               // State has losses that the log lacks
-	keepsExcess bool               // the cluster's level has state.Excess
-	delays      []time.Duration    // the RestoreDelay of each node that has reported
-	rates       []rate
-	now         time.Time
-	limiter     *limiter.Limiter // nil if none runs
-	names       func() map[string]string
+	shares     state.LimiterState // as the log has it
+	unreported bool               // State has losses that the log lacks
+	delays     []time.Duration    // the RestoreDelay of each node that has reported
+	rates      []rate
+	now        time.Time
+	limiter    *limiter.Limiter // nil if none runs
+	names      func() map[string]string
 }
 
 // rate is a rule in use, with its name for people.

@@ -38,7 +38,7 @@ func TestAccount_Losses(t *testing.T) {
 		cfg := config.Default()
 		a := NewAccount(state.LimiterState{Losses: []state.Loss{test.loss}, Rosters: []state.Roster{
 			{Index: 1, Nodes: []string{"a"}}, {Index: 2, From: ago(240 * time.Hour), Nodes: []string{"a", "b", "c"}},
-		}}, &cfg, state.LevelOf(state.TypeRestoreShares), now)
+		}}, &cfg, now)
 		a.Members = []string{"a", "b", "c"}
 		a.use(test.seen)
 		var causes []string
@@ -54,7 +54,7 @@ func TestAccount_Losses(t *testing.T) {
 // accountAt returns the account of the default rates at the current level. The members are those of the newest roster.
 func accountAt(now time.Time, shares state.LimiterState) *Account {
 	cfg := config.Default()
-	a := NewAccount(shares, &cfg, state.LevelOf(state.TypeRestoreShares), now)
+	a := NewAccount(shares, &cfg, now)
 	a.Members = shares.Rosters[len(shares.Rosters)-1].Nodes
 	a.addAdopted()
 	return a

@@ -75,9 +75,8 @@ func (s *Service) expect(a *Account) {
 
 // delay returns how long shares stay lost, or 0 if they are not restored. The most careful node that answers decides, so that a
 // new node's file does not end what the older files promise.
-// Below level 8, the log would accept the restore of each node.
 func (a *Account) delay() time.Duration {
-	if !a.keepsExcess || len(a.delays) == 0 || slices.Contains(a.delays, 0) {
+	if len(a.delays) == 0 || slices.Contains(a.delays, 0) {
 		return 0
 	}
 	return slices.Max(a.delays)
@@ -159,7 +158,7 @@ func (a *Account) Outlook() (warnings []string) {
 	if at := a.restoreAt(); !at.IsZero() {
 		warnings = append(warnings, "the lost shares return automatically at "+second(at.UnixMilli()).Format(time.RFC3339)+" (restore_shares_after)")
 	}
-	if a.keepsExcess && slices.ContainsFunc(a.delays, func(d time.Duration) bool { return d != a.delays[0] }) {
+	if slices.ContainsFunc(a.delays, func(d time.Duration) bool { return d != a.delays[0] }) {
 		warnings = append(warnings, `the nodes differ in restore_shares_after or on_failure, so the cluster acts as with restore_shares_after = "`+
 			tomlfile.Duration(a.delay()).String()+`": give all nodes the same values`)
 	}

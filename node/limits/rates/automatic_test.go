@@ -51,10 +51,9 @@ func TestAccount_RestoreAt(t *testing.T) {
 		}},
 		"a node wants longer": {losses: losses{cut("a", 10)}, change: func(a *Account) { a.delays[1] = 70 * time.Second }, want: time.Minute},
 		"a node wants never":  {losses: losses{cut("a", 10)}, change: func(a *Account) { a.delays[1] = 0 }, want: never},
-		"below level 8":       {losses: losses{cut("a", 10)}, change: func(a *Account) { a.keepsExcess = false }, want: never},
 	} {
 		cfg, nodes := config.Default(), []string{"a", "b", "c"}
-		a := NewAccount(state.LimiterState{Losses: test.losses, Rosters: []state.Roster{{Index: 1, Nodes: nodes}}}, &cfg, state.Level8, now)
+		a := NewAccount(state.LimiterState{Losses: test.losses, Rosters: []state.Roster{{Index: 1, Nodes: nodes}}}, &cfg, now)
 		a.Members, a.delays = nodes, []time.Duration{time.Minute, time.Minute, time.Minute}
 		a.use(limiter.Rule{Limit: 5000, Window: 3600, Algorithm: limiter.SlidingWindow})
 		a.use(limiter.Rule{Limit: 9, Window: 10, Algorithm: limiter.SlidingWindow})
@@ -87,7 +86,7 @@ func TestAccount_ALossLastsUntilItsRestoreOrItsEnd(t *testing.T) {
 		for _, index := range []uint64{0, 5} { // the log lacks the loss, or has it
 			loss := state.Loss{Node: "a", Recorded: ms, Marks: []state.LossMark{{Millis: ms, Index: index}}}
 			cfg, nodes := config.Default(), []string{"a", "b", "c"}
-			a := NewAccount(state.LimiterState{Losses: []state.Loss{loss}, Rosters: []state.Roster{{Index: 1, Nodes: nodes}}}, &cfg, state.Level8, now)
+			a := NewAccount(state.LimiterState{Losses: []state.Loss{loss}, Rosters: []state.Roster{{Index: 1, Nodes: nodes}}}, &cfg, now)
 			a.Members, a.delays, a.rates = nodes, []time.Duration{delay}, nil
 			a.use(limiter.Rule{Limit: 90, Window: 3600, Algorithm: limiter.FixedWindow})
 			if got := a.Lost()[0].LossText(); !strings.HasSuffix(got, want) {
@@ -113,7 +112,7 @@ func TestAccount_ExceededAddsUpAndEnds(t *testing.T) {
 		70: "",
 	} {
 		cfg := config.Default()
-		if got := strings.Join(NewAccount(shares, &cfg, state.Level8, time.UnixMilli(at(minutes))).Exceeded(), "\n"); got != want {
+		if got := strings.Join(NewAccount(shares, &cfg, time.UnixMilli(at(minutes))).Exceeded(), "\n"); got != want {
 			t.Errorf("after %d minutes, the warning is %q, want %q", minutes, got, want)
 		}
 	}

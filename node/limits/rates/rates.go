@@ -117,7 +117,7 @@ func (s *Service) Survey(ctx context.Context, members []datadir.Member) *Account
 
 func (s *Service) account(reports ...report) *Account {
 	shares, cfg := s.c.FSM.Limiter(), s.c.Settings.InForce()
-	a := NewAccount(shares, &cfg, s.c.FSM.Level(), s.c.Clock())
+	a := NewAccount(shares, &cfg, s.c.Clock())
 	a.limiter, a.names = s.c.Limits.Limiter(), s.c.Membership.NodeNames
 	for _, m := range s.c.Membership.Members() {
 		a.Members = append(a.Members, m.ID)
@@ -166,11 +166,11 @@ func (a *Account) restored(loss *limiter.Loss) bool {
 }
 
 // NewAccount returns the account of the configured rates. Set Members next.
-func NewAccount(shares state.LimiterState, cfg *config.Config, level uint64, now time.Time) *Account {
+func NewAccount(shares state.LimiterState, cfg *config.Config, now time.Time) *Account {
 	a := &Account{
 		State: settings.LimiterState(shares, nil), Silent: func(_ string, unheard bool) bool { return unheard },
-		Restorable: level >= state.LevelOf(state.TypeRestoreShares), shares: shares, now: now, names: func() map[string]string { return nil },
-		Serves: cfg.OnFailure == "serve", keepsExcess: level >= state.Level8, delays: []time.Duration{cfg.RestoreDelay()},
+		shares: shares, now: now, names: func() map[string]string { return nil },
+		Serves: cfg.OnFailure == "serve", delays: []time.Duration{cfg.RestoreDelay()},
 	}
 	for i := range a.State.Losses {
 		if loss := &a.State.Losses[i]; a.restored(&limiter.Loss{Node: loss.Node, Marks: loss.Marks}) {
@@ -179,9 +179,6 @@ func NewAccount(shares state.LimiterState, cfg *config.Config, level uint64, now
 	}
 	// Once the log keeps the quotas, those have no shares.
 	rules := cfg.Rates()
-	if level < state.LevelOf(state.TypeSyncQuotas) {
-		rules = cfg.Rules()
-	}
 	delete(rules, "limits.sign_in")
 	for _, name := range slices.Sorted(maps.Keys(rules)) {
 		if rules[name].Limit > 0 {

@@ -46,7 +46,7 @@ func (s *Service) Settled(ctx context.Context, removed string) *Account {
 			return m.ID == removed || slices.ContainsFunc(heard, func(p limiter.PeerStats) bool { return p.Node == m.ID && p.Unheard > settleTimeout })
 		}))
 		a.Members = slices.DeleteFunc(a.Members, func(id string) bool { return id == removed })
-		if !a.Restorable || !a.pending() || time.Now().After(end) || !wait.Pause(ctx, settlePoll) {
+		if !a.pending() || time.Now().After(end) || !wait.Pause(ctx, settlePoll) {
 			return a
 		}
 	}
@@ -66,10 +66,6 @@ func (s *Service) Restore(ctx context.Context, by operator.Operator, in adminapi
 		return adminapi.LimitsRestored{}, err
 	}
 	a := s.Settled(ctx, "")
-	if !a.Restorable {
-		return adminapi.LimitsRestored{}, web.NewAdminProblem(http.StatusConflict, state.CodeConflict,
-			"shares can be restored only from level 5 on: upgrade all nodes first, or wait for the windows to end")
-	}
 	var dead []string
 	if in.RemoveDead {
 		dead = s.c.Membership.DeadNonvoters(ctx)
@@ -116,9 +112,7 @@ func (s *Service) commit(ctx context.Context, a *Account, preview *adminapi.Limi
 	event := membership.OperatorEvent("limit.restored", s.c.Self, a.now, detail...)
 	event.ActorType = actor
 	cmd := state.RestoreShares{Seen: shares.Seen(&a.shares), Refill: preview.RefillsTokenBuckets, Audit: []state.AuditEvent{event}}
-	if a.keepsExcess {
-		cmd.Excess = &excess
-	}
+	cmd.Excess = &excess
 	ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
 	defer cancel()
 	result, err := s.c.Replica.Propose(ctx, consensus.NewRequestID(), cmd)

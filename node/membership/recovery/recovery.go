@@ -176,14 +176,13 @@ type attempt struct {
 	repeated bool             // the recovery had begun before this attempt
 	settings []state.Settings // the stored versions
 	shares   state.LimiterState
-	level    uint64
 }
 
 // rehearse recovers a copy of the data directory at path.
 func (r *attempt) rehearse(ctx context.Context, path string) error {
 	err := datadir.Rehearse(ctx, path, func(scratch string) error {
 		return withStores(scratch, r.now, r.options.Logger, func(s *recoveredStores) error {
-			r.settings, r.shares, r.level = s.fsm.Settings(), s.fsm.Limiter(), s.fsm.Level()
+			r.settings, r.shares = s.fsm.Settings(), s.fsm.Limiter()
 			found, err := s.survey(r.cfg, r.options, r.now)
 			if err != nil {
 				return err
@@ -343,7 +342,7 @@ func (r *attempt) lostShares() []adminapi.RatePart {
 	}
 	shares.Rosters = append(slices.Clone(shares.Rosters),
 		state.Roster{From: report.NoSharesFrom.UnixMilli(), Nodes: report.Lost}, state.Roster{From: report.SharesFrom.UnixMilli(), Nodes: []string{report.Node}})
-	account := rates.NewAccount(shares, &cfg, r.level, r.now)
+	account := rates.NewAccount(shares, &cfg, r.now)
 	account.Members = []string{report.Node}
 	return account.Lost()
 }

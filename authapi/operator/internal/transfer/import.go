@@ -364,16 +364,13 @@ func (m *Importer) importKeyRow(l *importLine, created int64) (row importedRow, 
 	// The limit of an exported key may be a customer's own wish, which the plan has capped so far.
 	uncapped := l.RateLimit != nil && (!exported || l.RateLimitByOperator)
 	if l.RateLimit != nil {
-		if fields := organization.CheckRateLimit(*l.RateLimit, m.State.Level()); len(fields) > 0 {
+		if fields := organization.CheckRateLimit(*l.RateLimit); len(fields) > 0 {
 			return row, fields[0].Field + ": " + fields[0].Detail
 		}
 		key.RateLimit, key.RateWindow = l.RateLimit.Limit, l.RateLimit.RateWindow()
 	}
-	if wrong = l.fillKey(&key, m.State.Level()); wrong != "" {
+	if wrong = l.fillKey(&key); wrong != "" {
 		return row, wrong
-	}
-	if uncapped && m.State.Level() < state.RecoveryLevel {
-		return row, "rate_limit: cannot be imported until all nodes run this version; or leave it out, and use `sluice key set-limit`"
 	}
 	owner := ""
 	switch {
@@ -400,7 +397,7 @@ func (m *Importer) importKeyRow(l *importLine, created int64) (row importedRow, 
 
 // fillKey copies organization.KeyFields from a line to a key, and returns the first mistake or "". Beside organization_id,
 // owner is the key's field and is removed from the line. Otherwise it names a user.
-func (l *importLine) fillKey(key *state.APIKey, level uint64) string {
+func (l *importLine) fillKey(key *state.APIKey) string {
 	if wrong := l.Fill(key); len(wrong) > 0 {
 		return wrong[0].Field + ": " + wrong[0].Detail
 	}
@@ -413,11 +410,8 @@ func (l *importLine) fillKey(key *state.APIKey, level uint64) string {
 	if key.DisabledBy == "" && l.DisabledBy != "" {
 		return `disabled_by: needs "enabled": false`
 	}
-	if l.DisabledBy == state.ByOperator || l.DisabledBy == state.ByLeak && level >= state.KeyFamilyLevel {
+	if l.DisabledBy == state.ByOperator || l.DisabledBy == state.ByLeak {
 		key.DisabledBy = l.DisabledBy
-	}
-	if organization.NeedLevelFor(key, level) != nil {
-		return organization.KeyFieldsAbove(level) + " cannot be imported until all nodes run this version"
 	}
 	return ""
 }

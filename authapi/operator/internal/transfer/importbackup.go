@@ -29,29 +29,14 @@ func (m *Importer) importBackup(ctx context.Context, lines []importedRow, report
 	}
 	for len(lines) > 0 {
 		var cmd state.ImportBackup
-		level := uint64(state.Level8)
 		for i, size := 0, 0; i < min(len(lines), importRows); i++ {
 			size += lines[i].size
 			if i > 0 && size > importBatch {
 				break
 			}
-			row := *lines[i].backup
-			if m.State.Level() < state.Level9 { // older members do not know the field
-				row.Run = 0
-			}
-			if row.Member != nil && m.State.Level() < state.Level11 { // likewise
-				row.Member.InvitedEmail = ""
-			}
-			if row.Organization != nil && row.Organization.DisabledAt != 0 { // without the field, its keys would work
-				level = state.Level13
-			}
-			cmd.Rows = append(cmd.Rows, row)
+			cmd.Rows = append(cmd.Rows, *lines[i].backup)
 		}
-		atLevel, err := cluster.AtLevel(ctx, asOperator, m.State.Level(), level)
-		if err != nil {
-			return err
-		}
-		result, err := m.Cluster.Propose(atLevel, cmd)
+		result, err := m.Cluster.Propose(ctx, cmd)
 		if err != nil {
 			return err
 		}
@@ -77,8 +62,6 @@ func (m *Importer) prepareUsers(lines []importedRow, report *ImportReport) (read
 			return nil, err
 		case old != nil && old.DeletedAt == 0:
 			report.Exist++
-		case needsLevel10(user) && m.State.Level() < state.Level10:
-			report.fail(line.line, "invalid_line", "record: cannot be imported until all nodes run this version")
 		case !m.resealSeed(user):
 			report.fail(line.line, "invalid_line", "record: no key of this node decrypts the user's second factor; "+
 				"put the backup's key.secret into secrets.previous_key_file, and import again")
@@ -103,11 +86,6 @@ func (m *Importer) takeBackEmail(line *importedRow) (err error) {
 	encoded, err := state.Marshal(row)
 	line.size = len(encoded)
 	return err
-}
-
-// needsLevel10 reports whether a user has a field at which an older member would stop.
-func needsLevel10(user *state.User) bool {
-	return user.EmailVerified || user.MustVerify || user.EmailVersion != 0
 }
 
 // resealSeed reports false if the user has a seed that this node cannot decrypt.

@@ -152,15 +152,6 @@ func (n *nameClaims) store(ctx context.Context) error {
 	if err := n.update(); err != nil || len(n.unsent) == 0 {
 		return err
 	}
-	if level := n.importer.State.Level(); level < state.Level10 {
-		// A rise ends the way back from an upgrade. A namesake is worth that, but not every mistake in a line.
-		if contested, err := n.anyContested(); err != nil || !contested {
-			return err
-		}
-		if err := n.importer.Cluster.NeedLevel(ctx, asOperator, level, state.Level10); err != nil {
-			return err
-		}
-	}
 	for changes := range slices.Chunk(n.unsent, importRows) {
 		if _, err := n.importer.Cluster.Propose(ctx, state.ClaimNames{Changes: changes}); err != nil {
 			return err
@@ -168,15 +159,6 @@ func (n *nameClaims) store(ctx context.Context) error {
 	}
 	n.unsent = nil
 	return nil
-}
-
-func (n *nameClaims) anyContested() (bool, error) {
-	for username := range n.changed {
-		if code, err := n.refusal(username); err != nil || code == rowContestedOwner {
-			return true, err
-		}
-	}
-	return false, nil
 }
 
 // refusal returns the result for a key that names its owner by this username, or 0 if the key may be proposed.

@@ -190,10 +190,6 @@ func (m *ownerImport) organization(id string) (org *state.Organization, err erro
 }
 
 func (m *ownerImport) add(ctx context.Context, line *importedRow) error {
-	// The commands raise the level if they must. A dry run has none, so it says that the level is too low.
-	if _, err := m.owners.Writable(ctx, state.Actor{Operator: !m.dryRun}); err != nil {
-		return err
-	}
 	l := line.selling
 	l.Overrides = slices.DeleteFunc(l.Overrides, func(o owner.Override) bool { // an export may be older than they last
 		end, ok := web.ParseTime(*cmp.Or(o.ExpiresAt, new(string)))
@@ -216,9 +212,8 @@ func (m *ownerImport) add(ctx context.Context, line *importedRow) error {
 
 // prepared returns the context for a command. ofDefault is true if the command changes the default organization.
 func (m *ownerImport) prepared(ctx context.Context, ofDefault bool) (context.Context, error) {
-	ctx, err := m.owners.Writable(ctx, asOperator)
-	if err != nil || !ofDefault {
-		return ctx, err
+	if !ofDefault {
+		return ctx, nil
 	}
 	return m.WithOrganization(ctx, state.DefaultOrgID)
 }

@@ -28,13 +28,7 @@ func (m *Importer) importUserRow(l *importLine, fields []string, created int64) 
 	if detail != "" {
 		return line, "metadata: " + detail
 	}
-	if metadata != "" && organization.NeedLevel(m.State.Level()) != nil {
-		return line, "metadata: cannot be imported until all nodes run this version"
-	}
 	verified := valueOf(l.Verified)
-	if verified && m.State.Level() < state.Level10 {
-		return line, "email_verified: cannot be imported until all nodes run this version"
-	}
 	now := m.Clock()
 	user := state.User{ID: l.ID, EmailVerified: verified, CreatedAt: created, PersonalOrg: l.PersonalOrg}
 	if user.ID == "" {
@@ -53,8 +47,6 @@ func (m *Importer) importUserRow(l *importLine, fields []string, created int64) 
 	case ok:
 	case !lostEmail:
 		return line, "email: must be an e-mail address"
-	case m.State.Level() < state.Level11:
-		return line, "email: a user without an address cannot be imported until all nodes run this version"
 	default:
 		user.Email = ""
 	}
@@ -74,7 +66,7 @@ func (m *Importer) importUserRow(l *importLine, fields []string, created int64) 
 		m.Passwords.Learn(user.PasswordHash)
 	}
 	lacksItsHash := l.PasswordHash == "" && string(l.HasPassword) == "true"
-	if lacksItsHash && m.State.Level() >= state.Level7 {
+	if lacksItsHash {
 		user.Unclaimed = state.UsedElsewhere
 	}
 	if l.DisabledAt != "" {
@@ -87,8 +79,6 @@ func (m *Importer) importUserRow(l *importLine, fields []string, created int64) 
 	case !user.KeepSellerKeys:
 	case user.DisabledAt == 0:
 		return line, "keep_seller_keys: needs disabled_at"
-	case m.State.Level() < state.Level12:
-		return line, "keep_seller_keys: cannot be imported until all nodes run this version"
 	}
 	line.row.User, line.givesID = &user, l.ID != "" || l.PersonalOrg != ""
 	line.row.Organization = &state.Organization{ID: user.PersonalOrg, Name: user.Username, Personal: true, Metadata: metadata, CreatedAt: created}

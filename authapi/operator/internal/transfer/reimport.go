@@ -182,8 +182,6 @@ func (r *reimport) revokeKey(key *state.APIKey, deleted bool) (state.Command, er
 		return state.RevokeDeletedKey{KeyID: key.ID, Audit: cmd.Audit}, nil
 	case org != nil && org.DeletedAt != 0: // an operator cannot be the actor there
 		return r.WithoutActor(key, cmd), nil
-	case r.State.Level() < state.KeyFamilyLevel:
-		return cmd, nil
 	}
 	return state.RevokeKeyAndSuspend(cmd), nil
 }
@@ -206,7 +204,7 @@ func (r *reimport) compareKey(line *importedRow, stored state.ImportRow) []state
 	switchedOff := slices.Contains([]string{state.ByOrganization, state.ByOperator, state.ByLeak}, old.DisabledBy)
 	if disable := key.DisabledBy != ""; d.note("enabled", disable != switchedOff, disable) {
 		cmd.Enabled, old.DisabledBy = new(false), key.DisabledBy
-		cmd.ForOrganization = key.DisabledBy != state.ByOperator && r.State.Level() >= state.RecoveryLevel
+		cmd.ForOrganization = key.DisabledBy != state.ByOperator
 	}
 	if d.note("expires_at", key.ExpiresAt/1000 != old.ExpiresAt/1000, state.Sooner(key.ExpiresAt, old.ExpiresAt) == key.ExpiresAt) {
 		cmd.ExpiresAt, old.ExpiresAt = &key.ExpiresAt, key.ExpiresAt
@@ -251,7 +249,7 @@ func (r *reimport) compareUser(line *importedRow, stored state.ImportRow, sure b
 	// A stranger may have registered the account, and the line's word would make the address the stranger's.
 	d.note("email_verified", user.EmailVerified && !old.EmailVerified, false)
 	unverify := line.has("email_verified") && !user.EmailVerified && old.EmailVerified
-	if d.note("email_verified", unverify && r.State.Level() >= state.Level11, sure) {
+	if d.note("email_verified", unverify, sure) {
 		old.EmailVerified = false
 		cmds = append(cmds, state.SetEmail{
 			UserID: old.ID, OldEmail: old.Email, NewEmail: old.Email, Unverify: true,

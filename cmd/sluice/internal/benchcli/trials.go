@@ -19,7 +19,7 @@ const benchDefaultUpstream = "127.0.0.1:9777"
 
 // benchTrialFlags make `sluice bench accuracy` check balances and slots.
 type benchTrialFlags struct {
-	Trials       []string `placeholder:"NAME" help:"Check balances and slots instead of rates: ${benchTrials}, or all. Needs the settings in docs/operate/bench.md."`
+	Trials       []string `placeholder:"NAME" help:"Check balances and slots instead of rates: ${benchTrials}, or all. Needs the settings in docs/reference/trials.md."`
 	Upstream     string   `placeholder:"${benchUpstream}" help:"Address on which the trials serve the upstream of their routes."`
 	FaultCommand string   `placeholder:"FILE" help:"Program that causes the trials' faults. Its arguments are kill, cut-power, start or remove, and a target."`
 }

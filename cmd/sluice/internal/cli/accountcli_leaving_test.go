@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/internal/cli"
-	"sluice/node"
 	"sluice/node/nodetest"
 	"sluice/raftfsm/state"
 )
@@ -75,15 +74,4 @@ func TestUserDisable_TellsLeavingFromABreakIn(t *testing.T) {
 		o.wantKeys(step.seller, backend.Key, customer.Key)
 		o.wantKeys(step.personal, personal.Key)
 	}
-}
-
-func TestUserDisable_KeepsNoKeysBelowLevel12(t *testing.T) {
-	t.Parallel()
-	older := nodetest.WithOptions(func(int) []node.Option { return []node.Option{node.WithLevel(state.Level11)} })
-	o := operatorAt{t, nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Generous), older).Members[0]}
-	backend, _, personal := colleagueWithKeys(o)
-	o.says(cli.ExitFailed, "user disable ada --keep-seller-keys", "level 12")
-	o.wantKeys(http.StatusOK, backend.Key, personal.Key)
-	o.must("user disable ada --yes")
-	o.wantKeys(http.StatusUnauthorized, backend.Key, personal.Key)
 }

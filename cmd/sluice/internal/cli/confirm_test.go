@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	"sluice/authapi/cluster"
@@ -123,17 +124,17 @@ func TestQuestion_EndsAtAnInterrupt(t *testing.T) {
 	}
 }
 
-// upgradedNode returns a node that supports the newest level, in a cluster that is still at this one.
-func upgradedNode(t *testing.T, level uint64, options ...nodetest.Option) *nodetest.Member {
-	return upgradedCluster(t, level, options...).Members[0]
+// upgradedNode returns a node that supports the newest level, in a cluster that is still at that of the previous release.
+func upgradedNode(t *testing.T, options ...nodetest.Option) *nodetest.Member {
+	return upgradedCluster(t, options...).Members[0]
 }
 
-func upgradedCluster(t *testing.T, level uint64, options ...nodetest.Option) *nodetest.Cluster {
-	supported := level
+func upgradedCluster(t *testing.T, options ...nodetest.Option) *nodetest.Cluster {
+	supported := state.Floor
 	ofLevel := nodetest.WithOptions(func(int) []node.Option { return []node.Option{node.WithLevel(supported)} })
 	c := nodetest.Start(t, 1, append([]nodetest.Option{nodetest.WithConfig(nodetest.Generous), ofLevel}, options...)...)
 	m := c.Members[0]
-	nodetest.WaitFor(t, "the first level", func() error { return checkLevel(m, level) })
+	nodetest.WaitFor(t, "the first level", func() error { return checkLevel(m, state.Floor) })
 	c.Stop(0)
 	supported = state.Level
 	c.Start(0)
@@ -150,7 +151,7 @@ func checkLevel(m *nodetest.Member, want uint64) error {
 }
 
 // wantRise checks that the level has risen, and that the audit log names the operator's call once.
-func wantRise(t *testing.T, m *nodetest.Member, from uint64, call string) {
+func wantRise(t *testing.T, m *nodetest.Member, call string) {
 	t.Helper()
 	if err := checkLevel(m, state.Level); err != nil {
 		t.Error(err)
@@ -162,56 +163,60 @@ func wantRise(t *testing.T, m *nodetest.Member, from uint64, call string) {
 	}
 	e := page.Data[0]
 	got := fmt.Sprintf("%s %s, from %s to %s by %s", e.Actor.Type, shell.TextOf(e.Actor.ID), e.Detail["from"], e.Detail["to"], e.Detail["call"])
-	if want := fmt.Sprintf("operator local, from %d to %d by %s", from, state.Level, call); got != want {
+	if want := fmt.Sprintf("operator local, from %d to %d by %s", state.Floor, state.Level, call); got != want {
 		t.Errorf("the event has %q, want %q", got, want)
 	}
 }
 
+// newestSettings need the newest level.
+const newestSettings = `routes = [{ name = "a", path = "/a", upstream = "http://127.0.0.1:1", rules = [{ methods = ["GET"] }] }]
+limits.policies = [{ name = "p", routes = ["a"], by = ["key", "query:q"], limit = 9, window = "1m" }]
+`
+
 func TestLevel_RisesAfterAQuestion(t *testing.T) {
 	t.Parallel()
-	m := upgradedNode(t, state.Level6)
+	m := upgradedNode(t)
 	address := m.Node.AdminAddr().String()
 	if stderr, code := runTyping(t.Context(), address, "key create old", strings.NewReader("")); code != cli.ExitDone {
 		t.Fatalf("a command that needs no rise: code %d, %s", code, stderr)
 	}
-	const rename, question = "key update old --name new", "from 6 to at least 7; after that, no node can go back"
-	if stderr, code := runTyping(t.Context(), address, rename, strings.NewReader("n\n")); code != cli.ExitFailed || !strings.Contains(stderr, question) {
+	settings := filepath.Join(t.TempDir(), "settings.toml")
+	nodetest.WriteFiles(t, map[string][]byte{settings: []byte(newestSettings)})
+	apply, question := "settings apply "+settings, "from 15 to at least 16; after that, no node can go back"
+	if stderr, code := runTyping(t.Context(), address, apply, iotest.OneByteReader(strings.NewReader("y\nn\n"))); code != cli.ExitFailed || !strings.Contains(stderr, question) {
 		t.Errorf("after a no: code %d, %q; want %d, %q", code, stderr, cli.ExitFailed, question)
 	}
 	// The leader would raise the level for this command, which no handler has checked.
 	public := cluster.WithLevelGuard(nodetest.Context(t), cluster.KeepLevel)
-	if _, err := m.Node.Cluster().Propose(public, nodetest.RequestID(), state.ClaimAccount{}); err == nil {
-		t.Error("a command of level 7 from the public API has reached the log, want a refusal")
+	if _, err := m.Node.Cluster().Propose(public, nodetest.RequestID(), state.ForceLevel{Level: state.Level}); err == nil {
+		t.Error("a command of the newest level from the public API has reached the log, want a refusal")
 	}
-	if err := checkLevel(m, state.Level6); err != nil {
+	if err := checkLevel(m, state.Floor); err != nil {
 		t.Fatal(err)
 	}
-	if stderr, code := runTyping(t.Context(), address, rename, strings.NewReader("y\n")); code != cli.ExitDone {
+	if stderr, code := runTyping(t.Context(), address, apply, iotest.OneByteReader(strings.NewReader("y\ny\n"))); code != cli.ExitDone {
 		t.Errorf("after a yes: code %d, %s", code, stderr)
 	}
-	wantRise(t, m, state.Level6, "POST /v1/keys/{key}")
-	if stderr, code := runTyping(t.Context(), address, "key update new --name newer", strings.NewReader("")); code != cli.ExitDone {
-		t.Errorf("the renamed key, after the rise: code %d, %s", code, stderr)
-	}
+	wantRise(t, m, "PUT /v1/settings")
 }
 
 func TestLevel_RiseIsReportedWithoutATerminal_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	m := upgradedNode(t, state.Level7)
+	m := upgradedNode(t)
 	settings := filepath.Join(t.TempDir(), "settings.toml")
-	if err := os.WriteFile(settings, []byte("limits.ipv6_prefix = 56\n"), 0o600); err != nil {
+	if err := os.WriteFile(settings, []byte(newestSettings), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	stdout, stderr, _ := clitest.Run(t, nil, "settings", "diff", settings, "--admin", m.Node.AdminAddr().String())
-	if want := "raises the cluster's level from 7 to"; !strings.Contains(stdout+stderr, want) {
+	if want := "raises the cluster's level from 15 to"; !strings.Contains(stdout+stderr, want) {
 		t.Errorf("the preview is %q, want %q in it", stdout+stderr, want)
 	}
 	stderr, code := runTyping(t.Context(), m.Node.AdminAddr().String(), "settings apply --yes "+settings, nil)
 	if want := fmt.Sprintf("has raised the cluster's level to %d", state.Level); code != cli.ExitDone || !strings.Contains(stderr, want) {
 		t.Errorf("code %d, %q; want success and %q", code, stderr, want)
 	}
-	wantRise(t, m, state.Level7, "PUT /v1/settings")
+	wantRise(t, m, "PUT /v1/settings")
 }
 
 // A backup is sent as a stream, so the command cannot ask and then send it again.
@@ -223,19 +228,19 @@ func TestLevel_RisesForARestoreOnlyWithYes_Long(t *testing.T) {
 	nodetest.WaitFor(t, "the newest level", func() error { return checkLevel(source, state.Level) })
 	backup := filepath.Join(t.TempDir(), "backup")
 	nodetest.WriteFiles(t, map[string][]byte{backup: nodetest.TakeBackup(t, source, "")})
-	m := upgradedNode(t, state.Level7, sharedKey)
+	m := upgradedNode(t, sharedKey)
 	address := m.Node.AdminAddr().String()
 	const advice = "repeat the command with --yes"
 	if stderr, code := runTyping(t.Context(), address, "restore "+backup, strings.NewReader("y\n")); code != cli.ExitFailed || !strings.Contains(stderr, advice) {
 		t.Errorf("code %d, %q; want %d, %q", code, stderr, cli.ExitFailed, advice)
 	}
-	if err := checkLevel(m, state.Level7); err != nil {
+	if err := checkLevel(m, state.Floor); err != nil {
 		t.Fatal(err)
 	}
 	if stderr, code := runTyping(t.Context(), address, "restore --yes "+backup, strings.NewReader("")); code != cli.ExitDone {
 		t.Errorf("with --yes: code %d, %s", code, stderr)
 	}
-	wantRise(t, m, state.Level7, "POST /v1/restore")
+	wantRise(t, m, "POST /v1/restore")
 }
 
 func TestOrgDisable_AsksOnlyForASeller(t *testing.T) {

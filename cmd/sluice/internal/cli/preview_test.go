@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/iotest"
 
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
@@ -33,6 +34,7 @@ type harmless struct {
 }
 
 // previews has the cases of each function that previews a change, or asks before it. They run on a terminal, whose user says no.
+// With YES before the command, the user agrees to the first question.
 var previews = map[string][]harmless{
 	"accountcli.orgDeleteCommand.Run":             {{"org delete ORG", cli.ExitUsage, "add --yes"}},
 	"accountcli.orgDisableCommand.Run":            {{"org disable SELLER", cli.ExitFailed, "It is a seller"}},
@@ -43,8 +45,7 @@ var previews = map[string][]harmless{
 	"accountcli.userPasswordCommand.Run":          {{"user set-password ada --revoke-keys", cli.ExitFailed, "Continue?"}},
 	"adminclient.Client.Announce":                 {{"key rotate ROTATED", cli.ExitFailed, "Rotate the key again?"}},
 	"adminclient.Client.sendAndAsk": {
-		{"org rename ORG Shop", cli.ExitFailed, "Raise the level?"},
-		{"member add default bob", cli.ExitFailed, "Raise the level?"},
+		{"YES settings apply --prune NEWEST", cli.ExitFailed, "Raise the level?"},
 	},
 	"backupcli.ImportCommand.Run":         {{"import --dry-run LINES", cli.ExitDone, "1 users and 1 keys would be added"}},
 	"backupcli.RestoreCommand.ask":        {{"restore BACKUP --force --yes-replace CLUSTER", cli.ExitFailed, "Restore the backup?"}},
@@ -69,7 +70,7 @@ var previewPlumbing = []string{
 	"adminclient.CallerFlags.As", "adminclient.Client.Confirm", "adminclient.Flags.Client", "limitcli.needAnswer",
 }
 
-// refusals would first raise the level or store the default organization, if they had anything to do. They run without a terminal.
+// refusals would first store the default organization, if they had anything to do. They run without a terminal.
 var refusals = []harmless{
 	{"user set-email bob ada@example.com", cli.ExitFailed, "taken"},
 	{"user set-email bob ada@example.com --verified", cli.ExitFailed, "taken"},
@@ -150,6 +151,7 @@ func TestPreviewsAndRefusals_ChangeNothing(t *testing.T) {
 	// The witness does see a change, and the steps that were withheld come with the first command that needs them.
 	before := w.running()
 	w.must("member add default bob")
+	w.must("settings apply --yes --prune NEWEST")
 	if got := nodetest.Changed(before, w.running()); !slices.Contains(got, "level") || !slices.Contains(got, "organizations") {
 		t.Errorf("a command that works has changed %q, want the level and the organizations among them", got)
 	}
@@ -158,16 +160,6 @@ func TestPreviewsAndRefusals_ChangeNothing(t *testing.T) {
 	dir := w.cluster.Members[0].Dir
 	nodetest.WriteFiles(t, map[string][]byte{filepath.Join(dir, datadir.RaftDir, "log.db.new"): []byte("what a crash has left")})
 	w.check(previews[recoverCommand], true, func() map[string]string { return nodetest.Files(t, dir, nil) })
-}
-
-// The command counts on the level that it is about to bring. A new cluster can be that low, too.
-func TestFirstKey_RaisesALowLevel(t *testing.T) {
-	t.Parallel()
-	m := upgradedNode(t, state.Level3)
-	if stderr, code := runTyping(t.Context(), m.Node.AdminAddr().String(), "key create first", nil); code != cli.ExitDone {
-		t.Fatalf("code %d, %s", code, stderr)
-	}
-	wantRise(t, m, state.Level3, "POST /v1/keys")
 }
 
 // witness runs commands at a node whose level can still rise, and whose default organization is not stored yet.
@@ -179,7 +171,7 @@ type witness struct {
 }
 
 func newWitness(t *testing.T) *witness {
-	w := &witness{t: t, cluster: upgradedCluster(t, state.Level6), dir: t.TempDir()}
+	w := &witness{t: t, cluster: upgradedCluster(t), dir: t.TempDir()}
 	m := w.cluster.Members[0]
 	ada := nodetest.SignUp(t, m, "ada")
 	nodetest.SignUp(t, m, "bob")
@@ -217,6 +209,7 @@ func newWitness(t *testing.T) *witness {
 	write("SETTINGS", "limits.anonymous.limit = 1234\n")
 	w.must("settings apply --yes SETTINGS")
 	write("SETTINGS", "limits.ipv6_prefix = 56\n")
+	write("NEWEST", newestSettings)
 	write("CONFIG", fmt.Sprintf("data_dir = %q\ninitial_members = [%[2]q]\npeer.listen = %[2]q\nsecrets.cluster = %q\nsecrets.key = %q\n",
 		m.Dir, m.Config.Peer.Listen, secret.New(), secret.New()))
 	nodetest.ContentHash(t, m) // it waits for what a new leader writes by itself
@@ -224,6 +217,11 @@ func newWitness(t *testing.T) *witness {
 }
 
 func (w *witness) run(line string, terminal bool) (stdout, stderr string, code int) {
+	typed := "n\n"
+	line, agrees := strings.CutPrefix(line, "YES ")
+	if agrees {
+		typed = "y\nn\n"
+	}
 	args := strings.Fields(line)
 	for i, word := range args {
 		if value, ok := w.words[word]; ok {
@@ -231,7 +229,7 @@ func (w *witness) run(line string, terminal bool) (stdout, stderr string, code i
 		}
 	}
 	var out, errs strings.Builder
-	env := shell.Env{Stdin: strings.NewReader("n\n"), Terminal: terminal, Stdout: &out, Stderr: &errs}
+	env := shell.Env{Stdin: iotest.OneByteReader(strings.NewReader(typed)), Terminal: terminal, Stdout: &out, Stderr: &errs}
 	if m := w.cluster.Members[0]; m.Node != nil {
 		env.Variables = []string{"SLUICE_ADMIN=http://" + m.Node.AdminAddr().String()}
 	}

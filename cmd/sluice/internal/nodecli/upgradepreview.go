@@ -9,6 +9,7 @@ import (
 	"sluice/authapi/operator"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
+	"sluice/node"
 	"sluice/node/adminapi"
 	"sluice/node/config"
 )
@@ -27,6 +28,17 @@ func (r *review) previewUpgrade(ctx context.Context, env shell.Env, path string)
 	}
 	if !r.history.LastRun.Admission {
 		r.previewAdmission(ctx, env, path)
+		r.previewLevel(ctx, env, path)
+	}
+}
+
+// previewLevel warns if the running cluster cannot be upgraded node by node yet.
+func (r *review) previewLevel(ctx context.Context, env shell.Env, path string) {
+	status, err := askNode(ctx, env, path, r.own, adminclient.NewRequest(adminapi.GetCluster, nil, adminclient.DefaultTimeout))
+	if err == nil && status.Level < node.Floor {
+		fmt.Fprintf(env.Stdout, "upgrade: the cluster has level %d, and this version serves only from level %d on. Stop all nodes for the upgrade. "+
+			"Or let the previous release raise the level first, which needs every member to respond (docs/operate/nodes.md#skipping-a-version)\n",
+			status.Level, node.Floor)
 	}
 }
 

@@ -244,7 +244,7 @@ func (p *platform) limitTasks(t *testing.T) []platformTask {
 	policy := func(name, lines string) string {
 		return first + recipe(t, limitsGuide, "path:tenant", `"tenant"`, `"`+name+`"`, `by = ["path:tenant"]`, lines, "limit = 50", "limit = 3")
 	}
-	tiers := recipe(t, issuersGuide, "org_id", "https://example.eu.auth0.com/", guidesCustomers) +
+	tiers := recipe(t, "docs/reference/providers.md", "org_id", "https://example.eu.auth0.com/", guidesCustomers) +
 		recipe(t, limitsGuide, "plan_limits", `"owner"`, `"organization"`, `"day"`, `"1h"`, "10000", "3", "500000", "6")
 	const small, large = `"org_id": "initech"`, `"org_id": "globex", "https://example.com/plan": "team"`
 	ann, bob := user(""), user("")

@@ -18,7 +18,7 @@ const (
 	benchTrial     = "accuracy --trials top-up --duration 1s"
 )
 
-// benchedCluster has the settings of docs/operate/bench.md.
+// benchedCluster has the settings of docs/reference/trials.md.
 type benchedCluster struct {
 	*harness.Cluster
 	upstream string // of the trials
@@ -31,7 +31,7 @@ func prepareBench(t *testing.T, c *harness.Cluster) benchedCluster {
 		t.Fatal(err)
 	}
 	upstream := harness.LoopbackAt(port)
-	settings := harness.ReadPage(t, "docs/operate/bench.md").SettingsFiles(t)[0].Text
+	settings := harness.ReadPage(t, "docs/reference/trials.md").SettingsFiles(t)[0].Text
 	c.ApplySettings(t, strings.NewReplacer("127.0.0.1:9777", upstream, "http://127.0.0.1:9000", harness.StartApplication(t)).Replace(settings))
 	return benchedCluster{c, upstream}
 }

@@ -138,44 +138,42 @@ func TestBalancers_AdmitNoStranger_Long(t *testing.T) {
 	}
 }
 
-// TestBalancers_ChecksAsTheManualSays_Long follows the table "Forward auth" of docs/start/cluster.md, with nodes of both releases.
+// TestBalancers_ChecksAsTheManualSays_Long follows the table "Forward auth" of docs/start/cluster.md.
 func TestBalancers_ChecksAsTheManualSays_Long(t *testing.T) {
 	longtest.Skip(t)
-	programs := map[string]string{"today": harness.Binary(), "0.13.0": harness.BinaryOf(t, unmarkedCommit)}
 	t.Parallel()
-	for name, program := range programs {
-		t.Run(name+"/plain HTTP", func(t *testing.T) {
-			t.Parallel()
-			s := startStore(t, program, "deny")
-			for _, files := range []harness.ShippedFiles{harness.TodaysFiles, unmarkedFiles(t)} {
-				eachProxy(t, files, func(t *testing.T, proxy site) {
-					f := s.behind(t, proxy, http.StatusOK, s.cluster.URLs...)
-					if files == harness.TodaysFiles {
-						s.wantWorking(t, f)
-					} else {
-						s.wantGuarded(t, f)
-					}
-				})
-			}
-		})
-		t.Run(name+"/HTTPS", func(t *testing.T) {
-			t.Parallel()
-			const trusted, stranger = "127.0.0.10", "127.0.0.11"
-			nodes := harness.NewHTTPSSiteWith(t, program, 3, harness.NinetyDays, harness.SiteName, "--edition", "2027")
-			nodes.Cmd.Env = append(nodes.Cmd.Env, "SLUICE_TRUSTED_PROXIES="+harness.BalancerHost+","+trusted)
-			nodes.Program = program
-			nodes.StartAll()
-			nodes.WaitCertificate(nil)
-			nodes.WaitCleanStatus()
-			s, authority := openStore(t, nodes.Cluster), filepath.Join(t.TempDir(), "root.pem")
-			harness.WriteExample(t, authority, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: nodes.Authority.Root.Raw})))
-			tunnel, untrusted := startTunnel(t, nodes.Front, authority, trusted), startTunnel(t, nodes.Front, authority, stranger)
-			eachProxy(t, harness.TodaysFiles, func(t *testing.T, proxy site) {
-				s.wantWorking(t, s.behind(t, proxy, http.StatusOK, tunnel))
-				s.wantGuarded(t, s.behind(t, proxy, http.StatusForbidden, untrusted))
+	program := harness.Binary()
+	t.Run("plain HTTP", func(t *testing.T) {
+		t.Parallel()
+		s := startStore(t, program, "deny")
+		for _, files := range []harness.ShippedFiles{harness.TodaysFiles, unmarkedFiles(t)} {
+			eachProxy(t, files, func(t *testing.T, proxy site) {
+				f := s.behind(t, proxy, http.StatusOK, s.cluster.URLs...)
+				if files == harness.TodaysFiles {
+					s.wantWorking(t, f)
+				} else {
+					s.wantGuarded(t, f)
+				}
 			})
+		}
+	})
+	t.Run("HTTPS", func(t *testing.T) {
+		t.Parallel()
+		const trusted, stranger = "127.0.0.10", "127.0.0.11"
+		nodes := harness.NewHTTPSSiteWith(t, program, 3, harness.NinetyDays, harness.SiteName)
+		nodes.Cmd.Env = append(nodes.Cmd.Env, "SLUICE_TRUSTED_PROXIES="+harness.BalancerHost+","+trusted)
+		nodes.Program = program
+		nodes.StartAll()
+		nodes.WaitCertificate(nil)
+		nodes.WaitCleanStatus()
+		s, authority := openStore(t, nodes.Cluster), filepath.Join(t.TempDir(), "root.pem")
+		harness.WriteExample(t, authority, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: nodes.Authority.Root.Raw})))
+		tunnel, untrusted := startTunnel(t, nodes.Front, authority, trusted), startTunnel(t, nodes.Front, authority, stranger)
+		eachProxy(t, harness.TodaysFiles, func(t *testing.T, proxy site) {
+			s.wantWorking(t, s.behind(t, proxy, http.StatusOK, tunnel))
+			s.wantGuarded(t, s.behind(t, proxy, http.StatusForbidden, untrusted))
 		})
-	}
+	})
 }
 
 // startTunnel runs the tunnel of docs/reference/forward-auth.md from a source address to the address to, and returns its URL.

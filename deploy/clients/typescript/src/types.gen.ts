@@ -435,7 +435,7 @@ export interface components {
             dry_run?: boolean;
             /** @description The client's address. Required for keys and routes with `allowed_networks`. */
             ip?: string;
-            /** @description Whether `ip` is the address of a proxy, and not of its client. A route or a key with `allowed_networks` then refuses the request. Nodes before 0.12.0 reject this field. */
+            /** @description Whether `ip` is the address of a proxy, and not of its client. A route or a key with `allowed_networks` then refuses the request. */
             ip_is_proxy?: boolean;
             /** @description The name of a configured route. It must not be empty. The route's rules, cost, policies and fixed prices then apply. Without it, policies with `routes` count nothing. */
             route?: string;

@@ -10,7 +10,6 @@ import (
 	"sluice/node/adminapi"
 	"sluice/node/peer"
 	"sluice/node/problem"
-	"sluice/raftfsm/state"
 )
 
 // advice returns one line of advice.
@@ -320,8 +319,6 @@ func (v survey) outdatedRoster() []cause {
 	}}
 }
 
-func (v survey) restorable() bool { return v.Level >= state.LevelOf(state.TypeRestoreShares) }
-
 // lostShares returns one cause for all lost shares, because one command restores them.
 func (v survey) lostShares() []cause {
 	const mostNames = 3
@@ -350,9 +347,6 @@ func (v survey) lostShares() []cause {
 		text:     fmt.Sprintf("%s: the cluster does not know what %s spent%s", strings.Join(parts, "; "), who, jump),
 		advice:   advice("give the lost shares back with `sluice limits restore --yes`; without --yes, it only says by how much limits can then be exceeded"),
 		explains: func(s symptom) bool { return s.Is(codeSharesLost) },
-	}
-	if !v.restorable() {
-		c.advice = advice("lost shares return when their windows end; once all nodes are upgraded, they can be restored earlier (docs/operate/runbook.md)")
 	}
 	return []cause{c}
 }
@@ -384,7 +378,7 @@ func (v survey) loneLists() (warnings []string) {
 
 // restored says what becomes of a dead node's shares of rates, or returns "".
 func (v survey) restored(n *adminapi.NodeStatus) string {
-	if !v.restorable() || len(v.unreachableShares(n.ID)) == 0 {
+	if len(v.unreachableShares(n.ID)) == 0 {
 		return ""
 	}
 	return ". Its shares of rates return with it; after its removal they are lost, until restore_shares_after has passed or you run `sluice limits restore`"

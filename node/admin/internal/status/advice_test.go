@@ -84,8 +84,6 @@ func TestClusterStatus_Advice(t *testing.T) {
 		}, 0, []string{"its removal gives back what it has not used of its share of plans.pro"}},
 		{"a share is lost", 3, func(v survey) { v.Level, v.Shortfalls = 5, []adminapi.Shortfall{{Cause: adminapi.CauseLost}} }, 1,
 			[]string{"`sluice limits restore --yes`"}},
-		{"a share is lost during an upgrade", 3, func(v survey) { v.Level, v.Shortfalls = 4, []adminapi.Shortfall{{Cause: adminapi.CauseLost}} }, 1,
-			[]string{"once all nodes are upgraded"}},
 		{"a share is lost briefly", 3, func(v survey) { v.Level, v.Shortfalls = 5, []adminapi.Shortfall{{Cause: adminapi.CauseBrief}} }, 1, nil},
 		{"down with allowances", 3, func(v survey) { v.silence("c", dead, false); v.node("c").Allowances = 12 }, 0,
 			[]string{"Its allowances of 12 quotas are in doubt. Its return gives back what it has not spent; after its removal they count as spent"}},

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"sluice/node/adminapi"
-	"sluice/raftfsm/state"
 )
 
 // addDomains lists the names that any node wants a certificate for, and warns of what keeps them from getting one. answered has the
@@ -47,9 +46,6 @@ func (v survey) addDomains(answered map[string]bool) {
 		switch {
 		case withoutSection != "":
 			d.WaitsFor = "until every node has [http.acme]. It is missing on " + withoutSection
-			warn("no certificate is ordered %s", d.WaitsFor)
-		case v.Level < state.Level10:
-			d.WaitsFor = fmt.Sprintf("until the cluster's level rises from %d to %d (docs/operate/nodes.md#upgrading)", v.Level, state.Level10)
 			warn("no certificate is ordered %s", d.WaitsFor)
 		case withoutName != "":
 			warn("%s will not serve %s from %s: give every node the same [http.acme]", withoutName, d.Name, d.Directory)

@@ -3,8 +3,6 @@ package status
 import (
 	"fmt"
 	"time"
-
-	"sluice/raftfsm/state"
 )
 
 // lostMailShown is how long the status warns about a mail that was not delivered.
@@ -69,9 +67,6 @@ func (v survey) mailWarnings(answered map[string]bool) (warnings []string) {
 	}
 	switch {
 	case with == nil:
-	case v.Level < state.Level10:
-		warnings = append(warnings, fmt.Sprintf("[mail] is not in force yet: it needs level %d, and the cluster has level %d. "+
-			"The level rises when every member runs this version (docs/operate/nodes.md)", state.Level10, v.Level))
 	case without != nil:
 		warnings = append(warnings, fmt.Sprintf("[mail] is missing on %s, so requests there cause no mail: give every node the [mail] of %s",
 			distinctNames(without), with[0]))

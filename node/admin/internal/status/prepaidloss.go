@@ -165,7 +165,7 @@ func restoredRefund(records quota.Reader, id quota.ID) refund {
 // AwaitPrepaidLoss returns what a node that has just been removed has taken of balances, or nil if it has taken nothing.
 func (a *Collector) AwaitPrepaidLoss(ctx context.Context, node string) *adminapi.PrepaidLoss {
 	q := a.settings.Quotas()
-	if q == nil || a.fsm.Level() < quota.LossesLevel {
+	if q == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, bookingWait)

@@ -57,8 +57,6 @@ func (a *Collector) addAllowances(s *adminapi.ClusterStatus, q *allowance.Node, 
 		switch {
 		case lost.Prepaid != nil:
 			lost.Detail += ". " + lost.Prepaid.Detail
-		case a.fsm.Level() < quota.LossesLevel: // these losses have no events
-			lost.Detail += ". Balances lose such units permanently: give back what `sluice balance list` shows as in doubt"
 		case h.Cause == quota.CauseRestored && restored() != "":
 			lost.Detail += ". " + restored()
 		}

@@ -3,11 +3,13 @@ package config
 import (
 	"strings"
 	"testing"
+
+	"sluice/raftfsm/state"
 )
 
 const openRoute = "[[routes]]\npath = \"/in\"\nrules = [{ methods = [\"*\"], anonymous = true }]\n"
 
-func TestSettings_RoutesOfLevel6(t *testing.T) {
+func TestSettings_OpenRoutes(t *testing.T) {
 	t.Parallel()
 	at := func(path string) string { return strings.Replace(openRoute, "/in", path, 1) }
 	costly := strings.Replace(openRoute, "true", "true, cost = 20", 1)
@@ -29,7 +31,7 @@ func TestSettings_RoutesOfLevel6(t *testing.T) {
 		switch live, err := Default().WithSettings("s.toml", test.text); {
 		case (err != nil) != (test.problem != "") || err != nil && !strings.Contains(err.Error(), test.problem):
 			t.Errorf("%s: got %v, want %q", test.text, err, test.problem)
-		case err == nil && live.Level() != 6:
+		case err == nil && live.Level() != state.Floor:
 			t.Errorf("%s: needs level %d", test.text, live.Level())
 		}
 	}
