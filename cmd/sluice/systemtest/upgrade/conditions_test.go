@@ -16,9 +16,9 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// olderSettingsCommit is the last release that lacks a live setting, 0.12.0. Its successor has added newestSettings at newestSettingsLevel.
+// olderSettingsCommit is the last release that lacks a live setting, 0.15.0. Its successor has added newestSettings at newestSettingsLevel.
 // Replace all three when a release adds a live setting.
-const olderSettingsCommit, newestSettingsLevel = "24980ca7", state.Level13
+const olderSettingsCommit, newestSettingsLevel = "54bd95df", state.Level16
 
 // newestSettings returns a document for each live setting that olderSettingsCommit lacks, by the name that its refusal has.
 func newestSettings(t *testing.T) map[string]string {
@@ -26,7 +26,7 @@ func newestSettings(t *testing.T) map[string]string {
 	guarded := route + "name = 'intranet'\npath = '/'\nallowed_networks = ['198.51.100.0/24']\n"
 	const policy = "[[limits.policies]]\nname = 'tokens'\nby = ['key']\nroutes = ['intranet']\nlimit = 1000\nwindow = 'month'\n"
 	return map[string]string{
-		"token_prices": guarded + policy + "token_prices = { input = 1, output = 5 }\n",
+		"when": guarded + policy + "when = { 'query:model' = 'large' }\n",
 	}
 }
 

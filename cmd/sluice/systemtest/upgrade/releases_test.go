@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
 )
@@ -65,6 +66,10 @@ type releaseData struct {
 	Live    string `json:"live_key"`
 	Revoked string `json:"revoked_key"`
 	Child   string `json:"child_key"` // made by the revoked one; "": none
+
+	// At is when a cluster of three was made. LeastLeft is the least that its quota must still admit.
+	At        time.Time
+	LeastLeft int `json:"least_left"`
 
 	// An archive has those of these parts that it was made with, or has taken over from its predecessor.
 	Others []string    `json:"other_keys"`

@@ -139,12 +139,15 @@ func openArchive(t *testing.T, release string) *harness.Cluster {
 		})
 	}
 	before := c.Status(t, 1).Level
-	if keys.Level < state.Level5 {
-		c.Operate(t, 1, "settings", "apply", level5Settings(t), "--yes", "--prune")
-	} else {
+	if keys.Level >= state.Floor {
 		if err := raiseLevel(t, embedNodes(t, c, 1)); err != nil {
 			t.Fatal(err)
 		}
+	} else {
+		keys.Level = state.Level // it has risen before the node served
+		c.End(t, 1)
+		c.StartNode(t, 1)
+		c.WaitReadyz(t, 1, harness.ReadyWithin)
 	}
 	if keys.Sold != nil {
 		keys.Sold.check(t, c.URLs[0], token, 38)
@@ -330,25 +333,17 @@ func raiseLevel(t *testing.T, n *node.Node) error {
 	return err
 }
 
-// level5Settings returns a file of live settings that need level 5.
-func level5Settings(t *testing.T) string {
-	t.Helper()
-	path := filepath.Join(t.TempDir(), "newest.toml")
-	text := `[[limits.policies]]
-name = 'sold'
-by = ['owner']
-environments = ['live']
-limit = 9000
-window = 'month'
-`
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return path
-}
-
 // startElsewhere starts the nodes of a directory that was made with ports which others may have by now.
 func startElsewhere(t *testing.T, c *harness.Cluster, variables ...string) {
+	t.Helper()
+	moveElsewhere(t, c, variables...)
+	for node := range c.URLs {
+		c.StartNode(t, node+1)
+	}
+}
+
+// moveElsewhere gives those nodes free ports.
+func moveElsewhere(t *testing.T, c *harness.Cluster, variables ...string) {
 	t.Helper()
 	tables := []string{"http", "peer", "gossip", "admin"}
 	files, _ := filepath.Glob(filepath.Join(c.Dir, "node?.toml")) // the pattern is valid
@@ -366,9 +361,8 @@ func startElsewhere(t *testing.T, c *harness.Cluster, variables ...string) {
 		}
 	}
 	c.Cmd.Env = append(harness.CleanEnvironment(), variables...)
-	for node, path := range files {
+	for _, path := range files {
 		harness.WriteExample(t, path, strings.NewReplacer(replacements...).Replace(string(harness.ReadFile(t, path))))
-		c.StartNode(t, node+1)
 	}
 }
 
