@@ -50,7 +50,7 @@ func TestManual_Commands_Long(t *testing.T) {
 			case "docs/operate/nodes.md":
 				atFirstNode := harness.ShownCommand{Command: "export SLUICE_ADMIN__LISTEN=127.0.0.1:7102; until sluice cluster status; do sleep 1; done\n"}
 				harness.RunCommands(t, harness.StartInitCluster(t, 3), append([]harness.ShownCommand{atFirstNode}, page.Commands(t)...))
-			case "docs/operate/bench.md":
+			case "docs/operate/bench.md", "docs/reference/trials.md":
 				harness.StartReadersNode(t).Follow(t, append([]harness.ShownCommand{saveFirstSettings(t)}, page.Commands(t)...))
 			default:
 				commands := page.Commands(t)

@@ -51,7 +51,7 @@ var claims = []claim{
 	{"docs/operate/secure.md", "console", "cmd/sluice/systemtest/manual/access_test.go", 0},
 	{"docs/identify/issuers.md", "console", "cmd/sluice/systemtest/manual/access_test.go", 0},
 	{"docs/identify/issuers.md", "nginx", "cmd/sluice/systemtest/applications/platform_setup_test.go", 1},
-	{"docs/identify/issuers.md", "yaml", "deploy/check/chart", 1},
+	{"docs/reference/providers.md", "yaml", "deploy/check/chart", 1},
 	{"docs/operate/requests.md", "ini", "cmd/sluice/systemtest/accesslog_test.go", 1},
 	{"docs/operate/runbook.md", "sh", "cmd/sluice/systemtest/runbook_test.go", 0},
 	{"docs/sell/prices.md", "text", "cmd/sluice/systemtest/selling/resale_test.go", 1},
