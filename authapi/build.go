@@ -27,7 +27,6 @@ import (
 	"sluice/authapi/prepaid"
 	"sluice/authapi/ratelimit"
 	"sluice/authapi/usage"
-	"sluice/authapi/usage/meter"
 	"sluice/authapi/warning"
 	"sluice/raftfsm/state"
 )
@@ -85,9 +84,6 @@ func (s *Server) buildEdge() (err error) {
 	s.shadows = policy.NewShadows(cfg.Limits, cfg.Logger)
 	s.cluster = cluster.New(cfg.Cluster, cfg.Logger)
 	s.incidents = cluster.NewIncidents(s.cluster, cfg.State, cfg.Clock, cfg.Logger)
-	if cfg.Usage.Meter == nil {
-		cfg.Usage = usage.Settings{Meter: meter.ForUses(cfg.Clock())}
-	}
 	s.credentials, err = credential.New(credential.Config{
 		State: cfg.State, Limits: cfg.Limits, Sealer: cfg.Sealer, IssuerDir: cfg.IssuerDir, IssuerPeers: cfg.IssuerPeers, Logger: cfg.Logger,
 		Warnings: s.warnings, Auth: cfg.Auth, HTTP: listener,
@@ -155,11 +151,10 @@ func (s *Server) buildHandlers() {
 	}
 	s.balances = &prepaid.Service{
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Settings: s.edge, Organizations: s.organizations,
-		Idempotency: s.idempotency, Meter: cfg.Usage.Meter, Clock: cfg.Clock,
+		Idempotency: s.idempotency, Meter: cfg.Usage.Meter, Clock: cfg.Clock, Nodes: cfg.Nodes,
 		MaxUsageRows: cmp.Or(cfg.Usage.MaxRows, usage.DefaultMaxRows),
 	}
 	s.owners.Balances = s.balances
-	s.balances.Nodes, _ = cfg.Nodes.(prepaid.Nodes)
 	s.accounts = account.New(account.Config{
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Credentials: s.credentials, Passwords: s.passwords,
 		Sealer: cfg.Sealer, Idempotency: s.idempotency, Organizations: s.organizations, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: listener,
@@ -179,8 +174,5 @@ func (s *Server) buildHandlers() {
 		State: cfg.State, Settings: s.edge, Limits: cfg.Limits, Subjects: s.operations, Accounts: s.accounts, Organizations: s.organizations,
 		Balances: s.balances, Nodes: cfg.Nodes, Replay: s.edge.Replay, KeyUsage: keyUsage, Clock: cfg.Clock,
 		MailLimit: cfg.Mail.ClientLimit,
-	}
-	if cfg.Nodes == nil {
-		s.explain.Nodes = explain.Alone(s.edge.Refusals(), s.edge.RequestLog())
 	}
 }

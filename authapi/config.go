@@ -38,7 +38,7 @@ type Config struct {
 	Version    string        // shown by /api/v1/health
 	NodeID     string
 	Members    func() int // the cluster's size, for Gubernator's clients; nil: 1
-	// Nodes asks the cluster's members why requests were refused. nil: answers have only this server's refusals, and no counters.
+	// Nodes asks the cluster's members why requests were refused, and what they have spent.
 	Nodes explain.Nodes
 	// Started is closed when the node begins to serve. Until then a request waits, as it does for an election. nil: no waiting.
 	Started <-chan struct{}
@@ -75,7 +75,7 @@ type Config struct {
 	IssuerPeers issuer.AskPeers
 	// IssuerHistory shows whether an issuer was removed while this node was away. It may be nil.
 	IssuerHistory issuer.History
-	// Usage says where use over time is counted and kept. Zero: nowhere.
+	// Usage says where use over time is counted and kept.
 	Usage usage.Settings
 
 	// Console says where the console is served.
@@ -157,6 +157,7 @@ func (c Config) withDefaults() (Config, error) {
 		set  bool
 	}{
 		{"State", c.State != nil}, {"Cluster", c.Cluster != nil}, {"Limits", c.Limits != nil}, {"Sealer", c.Sealer != nil},
+		{"Nodes", c.Nodes != nil}, {"Usage.Meter", c.Usage.Meter != nil},
 	} {
 		if !dep.set {
 			problems = append(problems, fmt.Errorf("%s is missing", dep.name))

@@ -8,9 +8,6 @@ import (
 	"sluice/limiter"
 )
 
-// Spender is implemented by Limits that keep the debts of charges after the answer.
-type Spender = policy.Spender
-
 // CostSource says where an upstream's answer states what its request has cost.
 type CostSource = price.Source
 

@@ -69,12 +69,6 @@ func (s *Server) review(done <-chan struct{}) {
 	}
 }
 
-// soleMember is an optional part of a Cluster. Without it, the cluster is taken to have other members.
-type soleMember interface {
-	// Sole reports whether this node is its cluster's only member.
-	Sole() bool
-}
-
 func (s *Server) standing(list []cluster.HealthCheck) (standing conn.Standing) {
 	switch {
 	case !s.passes(list, true, false):
@@ -88,7 +82,7 @@ func (s *Server) standing(list []cluster.HealthCheck) (standing conn.Standing) {
 	if s.draining.Load() {
 		standing |= conn.Stopping
 	}
-	if c, ok := s.cfg.Cluster.(soleMember); ok && standing != conn.Preferred && c.Sole() {
+	if standing != conn.Preferred && s.cfg.Cluster.Sole() {
 		standing |= conn.Sole
 	}
 	return standing

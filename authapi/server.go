@@ -101,9 +101,6 @@ func New(cfg Config) (*Server, error) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	s.stop = cancel
-	if cfg.Usage.Meter == nil {
-		s.workers.Go(func() { flushLoop(ctx, time.Second, s.usage.FlushUses) })
-	}
 	s.workers.Go(func() { flushLoop(ctx, cluster.IncidentTick, s.incidents.Flush) })
 	s.workers.Go(func() { s.cluster.ReleaseAbandoned(ctx) })
 	s.workers.Go(func() { s.passwords.Survey(ctx) })

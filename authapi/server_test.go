@@ -22,7 +22,7 @@ func TestServer_NewNamesWhatIsMissing(t *testing.T) {
 	if err == nil {
 		t.Fatal("New took nothing")
 	}
-	for _, name := range []string{"State", "Cluster", "Limits", "Sealer"} {
+	for _, name := range []string{"State", "Cluster", "Limits", "Sealer", "Nodes", "Usage.Meter"} {
 		if !strings.Contains(err.Error(), name) {
 			t.Errorf("error %q does not name %s", err, name)
 		}

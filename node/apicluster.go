@@ -73,7 +73,7 @@ func (a *apiCluster) CatchUp(ctx context.Context) error {
 	return a.replica.Freshness().CatchUp(ctx)
 }
 
-// CatchUpQuietly implements cluster.QuietReader.
+// CatchUpQuietly implements cluster.Cluster.
 func (a *apiCluster) CatchUpQuietly(ctx context.Context) error {
 	ctx, cancel := a.bound(ctx)
 	defer cancel()

@@ -18,7 +18,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi"
-	"sluice/authapi/apitest/authtest"
+	"sluice/authapi/apitest"
 	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/raftfsm"
@@ -44,7 +44,7 @@ func numberedKey(i int) string {
 }
 
 // admitAll leaves the limiter out of a measurement.
-type admitAll struct{}
+type admitAll struct{ policy.Unspent }
 
 func (admitAll) Bucket(string, limiter.Rule, []byte) limiter.BucketID { return limiter.BucketID{1} }
 
@@ -173,9 +173,8 @@ func BenchmarkLookup(b *testing.B) {
 
 func benchmarkLookup(b *testing.B, n int) {
 	fsm := keyState(b, n)
-	srv, err := authapi.New(authapi.Config{
-		State: fsm.View(), Cluster: authtest.NewCluster(), Limits: admitAll{}, Sealer: authtest.NewSealer(), Limit: policy.DefaultLimits(),
-	})
+	cfg, _, _, _ := apitest.NewConfig(func(c *authapi.Config) { c.State, c.Limits, c.Clock = fsm.View(), admitAll{}, nil })
+	srv, err := authapi.New(cfg)
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -34,6 +34,14 @@ func (w heldWorker) Argon2id(secret, _ []byte, _, _ uint32, _, _ uint8) ([]byte,
 
 func (heldWorker) Bcrypt(_, _ []byte) (bool, error) { return false, errors.ErrUnsupported }
 
+func (heldWorker) PBKDF2(_, _ []byte, _ uint32, _ uint8) ([]byte, error) {
+	return nil, errors.ErrUnsupported
+}
+
+func (heldWorker) Scrypt(_, _ []byte, _, _ uint32, _, _ uint8) ([]byte, error) {
+	return nil, errors.ErrUnsupported
+}
+
 // holdHashSlots keeps all workers busy until release is called. w is the server's HashWorker.
 func holdHashSlots(srv *authapi.Server, w heldWorker) (release func()) {
 	released := make(chan struct{})

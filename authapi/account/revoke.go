@@ -144,7 +144,7 @@ func (s *Service) mayEnd(c *edge.Call, session *state.Session) error {
 
 // revokeDeletedKey keeps a key that only a deletion has revoked from returning out of a backup. It leaves other revoked keys alone.
 func (s *Service) revokeDeletedKey(c *edge.Call, key *state.APIKey, hash [32]byte) error {
-	mayReturn, err := cluster.RevocationsIn(s.state).RevokedByDeletion(key)
+	mayReturn, err := s.state.RevokedByDeletion(key)
 	harmless := subtle.ConstantTimeCompare(hash[:], key.Hash) != 1 && key.PreviousUntil <= c.Now.UnixMilli()
 	if !mayReturn || harmless {
 		return err

@@ -86,11 +86,7 @@ func (s *Service) organizationsOf(userID string, roles []string) (managed, other
 			managed = append(managed, m.OrganizationID)
 		}
 	}
-	recipients, ok := s.state.(cluster.Recipients)
-	if !ok {
-		return managed, nil, nil
-	}
-	shownIn, err := recipients.SecretsShownIn(userID)
+	shownIn, err := s.state.SecretsShownIn(userID)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math/big"
 	"net/url"
@@ -213,6 +214,16 @@ type CountingWorker struct {
 	Mu            sync.Mutex
 	calls         uint64
 	argon, rounds int64
+}
+
+// PBKDF2 leaves the work to the server.
+func (*CountingWorker) PBKDF2(_, _ []byte, _ uint32, _ uint8) ([]byte, error) {
+	return nil, errors.ErrUnsupported
+}
+
+// Scrypt leaves the work to the server.
+func (*CountingWorker) Scrypt(_, _ []byte, _, _ uint32, _, _ uint8) ([]byte, error) {
+	return nil, errors.ErrUnsupported
 }
 
 // Argon2id counts the work, and returns a different hash each time.

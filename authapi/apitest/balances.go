@@ -28,7 +28,7 @@ func Slots(name string, limit int64, by ...policy.Dimension) policy.Policy {
 
 // UseLog gives a configuration from [NewConfig] the limiter that a node has. Its quotas, balances and slots are in the
 // fake cluster's log. [Start] calls it if the settings have such a limit.
-func UseLog(tb testing.TB, c *authapi.Config, change ...func(*limiter.Config)) *limiter.Limiter {
+func UseLog(tb testing.TB, c *authapi.Config, change ...func(*limiter.Config)) *authtest.Real {
 	tb.Helper()
 	cluster := c.Cluster.(*authtest.Cluster)
 	cfg := limiter.Config{NodeID: "a", Incarnation: 1, Clock: c.Clock, ReadQuotas: cluster.Quota, OtherQuotas: cluster.OtherQuotas}
@@ -61,8 +61,9 @@ func UseLog(tb testing.TB, c *authapi.Config, change ...func(*limiter.Config)) *
 		}
 	})
 	cluster.Clock.OnAdvance = func() { awaitClock(tb, l) }
-	c.Limits = l
-	return l
+	limits := authtest.NewReal(l)
+	c.Limits = limits
+	return limits
 }
 
 // Grant adds units to a balance, which it creates if necessary.

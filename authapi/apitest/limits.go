@@ -58,9 +58,9 @@ func ManyPolicies(n int) []policy.Policy {
 	return out
 }
 
-// LimitsWithoutLog returns the real limiter of one node below level 5. It closes when the test ends. Most tests want
+// LimitsWithoutLog returns the real limiter of one node, without quotas. It closes when the test ends. Most tests want
 // [UseLog].
-func LimitsWithoutLog(tb testing.TB, clock cluster.Clock) *limiter.Limiter {
+func LimitsWithoutLog(tb testing.TB, clock cluster.Clock) *authtest.Real {
 	tb.Helper()
 	l, err := limiter.Open(limiter.Config{NodeID: "a", Incarnation: 1, Clock: clock})
 	if err != nil {
@@ -72,7 +72,7 @@ func LimitsWithoutLog(tb testing.TB, clock cluster.Clock) *limiter.Limiter {
 		}
 	})
 	l.SetState(limiter.State{HorizonMillis: Epoch.Add(time.Hour).UnixMilli(), Rosters: []limiter.Roster{{Index: 1, Nodes: []string{"a"}}}})
-	return l
+	return authtest.NewReal(l)
 }
 
 // Decisions returns what a policy has decided on the server.
@@ -143,7 +143,7 @@ func Monthly(limit int64) limiter.Rule {
 // UseQuotas is [UseLog] for a test that makes quotas wait or refuse.
 func UseQuotas(tb testing.TB, c *authapi.Config) *authtest.Quotas {
 	tb.Helper()
-	q := &authtest.Quotas{Limiter: UseLog(tb, c)}
+	q := &authtest.Quotas{Real: UseLog(tb, c)}
 	c.Limits = q
 	return q
 }

@@ -41,7 +41,7 @@ func NewConfig(change func(*authapi.Config)) (authapi.Config, *authtest.Cluster,
 	cluster, limits := authtest.NewCluster(), authtest.NewLimits(clock)
 	cluster.Clock = clock
 	cfg := authapi.Config{
-		State: cluster, Cluster: cluster, Limits: limits, Sealer: authtest.NewSealer(), Clock: clock.Now,
+		State: cluster, Cluster: cluster, Limits: limits, Sealer: authtest.NewSealer(), Clock: clock.Now, Nodes: new(alone),
 		Version: "1.2.3", NodeID: "node-a", Limit: policy.DefaultLimits(), ReadTimeout: ServerTimeout, WriteTimeout: ServerTimeout,
 	}
 	cfg.Auth.Invitations = new(false) // tests add members in one call
@@ -76,6 +76,9 @@ func Start(t *testing.T, change func(*authapi.Config)) *API {
 	srv, err := authapi.New(cfg)
 	if err != nil {
 		t.Fatalf("New: %v", err)
+	}
+	if nodes, ok := cfg.Nodes.(*alone); ok {
+		nodes.edge, nodes.limits = testhook.Inspect(srv).Edge, cfg.Limits
 	}
 	ln, err := listen()
 	if err != nil {

@@ -83,22 +83,12 @@ func (c *Client) CatchUpUntil(ctx context.Context) error { return c.cluster.Catc
 // CatchUpToWrite is CatchUp for a request that will then make a change. It waits through an election, as the change would.
 func (c *Client) CatchUpToWrite() error { return c.catchUp(catchUpToWriteTimeout) }
 
-// QuietReader is an optional part of a Cluster.
-type QuietReader interface {
-	// CatchUpQuietly is a CatchUp that takes longer, and usually adds no entry to the log.
-	CatchUpQuietly(ctx context.Context) error
-}
-
 // CatchUpQuietly is CatchUpToWrite for requests that must not fill the log, however many there are. They take no place in the queue
 // of the others.
 func (c *Client) CatchUpQuietly() error {
-	quiet, ok := c.cluster.(QuietReader)
-	if !ok {
-		return c.CatchUpToWrite()
-	}
 	ctx, cancel := context.WithTimeout(context.Background(), catchUpToWriteTimeout)
 	defer cancel()
-	if quiet.CatchUpQuietly(ctx) != nil {
+	if c.cluster.CatchUpQuietly(ctx) != nil {
 		return state.ErrUnavailable
 	}
 	return nil

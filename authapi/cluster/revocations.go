@@ -2,7 +2,7 @@ package cluster
 
 import "sluice/raftfsm/state"
 
-// Revocations is an optional part of a State. Without it, no revocation can be undone.
+// Revocations is the part of a [State] with which revocations are undone.
 type Revocations interface {
 	// Revocation returns the record of a key's revocation, or nil.
 	Revocation(organizationID, keyID string) (*state.Revocation, error)
@@ -13,32 +13,18 @@ type Revocations interface {
 	// UndoableCause returns why a key that has ended may still come back, or 0 if it cannot. That is the cause of the key's own
 	// revocation, or state.CauseMaker.
 	UndoableCause(keyID string) (state.Cause, error)
+	// HasUndoableKeys reports whether an owner has a revoked key that may still come back.
+	HasUndoableKeys(organizationID, owner string) (bool, error)
 	// RevokedByDeletion reports whether nothing but a deletion has revoked a key, so that it could return from a backup.
 	RevokedByDeletion(key *state.APIKey) (bool, error)
 }
-
-// RevocationsIn returns that part of s, or an empty one.
-func RevocationsIn(s State) Revocations {
-	if revocations, ok := s.(Revocations); ok {
-		return revocations
-	}
-	return noRevocations{}
-}
-
-type noRevocations struct{}
-
-func (noRevocations) Revocation(_, _ string) (*state.Revocation, error)          { return nil, nil }
-func (noRevocations) Revocations(_, _ string, _ int) ([]state.Revocation, error) { return nil, nil }
-func (noRevocations) RevocationRuns(string) ([]state.RevocationRun, error)       { return nil, nil }
-func (noRevocations) UndoableCause(string) (state.Cause, error)                  { return 0, nil }
-func (noRevocations) RevokedByDeletion(*state.APIKey) (bool, error)              { return false, nil }
 
 // UndoableCause returns why a revoked key may still come back. It returns 0 if the key cannot, or is not revoked.
 func UndoableCause(s State, key *state.APIKey) (state.Cause, error) {
 	if key.RevokedAt == 0 {
 		return 0, nil
 	}
-	return RevocationsIn(s).UndoableCause(key.ID)
+	return s.UndoableCause(key.ID)
 }
 
 // Revocable reports whether revoking a key singly has an effect. It has one on a revoked key that would come back together with others,
@@ -47,7 +33,7 @@ func Revocable(s State, key *state.APIKey) (revocable, deleted bool, err error) 
 	if key.RevokedAt == 0 {
 		return true, false, nil
 	}
-	if deleted, err = RevocationsIn(s).RevokedByDeletion(key); deleted || err != nil {
+	if deleted, err = s.RevokedByDeletion(key); deleted || err != nil {
 		return deleted, deleted, err
 	}
 	cause, err := UndoableCause(s, key)

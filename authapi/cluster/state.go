@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"time"
 
+	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
 
@@ -17,6 +18,8 @@ type State interface {
 	// credential can do (a revocation, rotation, ended session, changed scopes, own limit or plan, role, disabled user,
 	// signing key). What was read after Epoch returned e holds at least as long as it returns e.
 	Epoch() uint64
+	// Changed reports whether d may have changed in an epoch after since.
+	Changed(d state.Dependency, since uint64) bool
 	// Level returns the feature level that every member supports (state.Level). New fields of commands and records are written
 	// only if it is high enough. Wait-free.
 	Level() uint64
@@ -26,6 +29,8 @@ type State interface {
 	Users(after string, limit int) ([]state.User, error)
 	UserByName(username string) (*state.User, error)
 	UserByEmail(email string) (*state.User, error)
+	// NameClaims returns the imported accounts that contest a username.
+	NameClaims(username string) (state.NameClaims, error)
 	// WasUsername reports whether a deleted account had this name. Such a name cannot be taken again.
 	WasUsername(username string) (bool, error)
 	Organization(id string) (*state.Organization, error)
@@ -54,17 +59,25 @@ type State interface {
 	// last use and its metadata.
 	KeyByHash(hash [32]byte) (*state.APIKey, error)
 	// Key returns a key by its id. Like all methods that return keys, it applies the revocation, expiry and scopes of the keys
-	// that created it (state.Lineage). LastUsedAt may be left out, because handlers take it from KeyUsage.
+	// that created it (state.Lineage). LastUsedAt may be left out, because handlers take it from package usage.
 	Key(id string) (*state.APIKey, error)
 	// Keys lists an organization's keys that were not revoked themselves, oldest first, after the id `after` ("" for the first page).
 	// One that ended with the key that made it has a RevokedAt.
 	Keys(organizationID, after string, limit int) ([]state.APIKey, error)
+	// KeysOfOwner is Keys for the keys of one owner.
+	KeysOfOwner(organizationID, owner, after string, limit int) ([]state.APIKey, error)
+	// KeyOfEarlierSecret returns the id of the key that had a secret before its previous one, or "".
+	KeyOfEarlierSecret(hash [32]byte) (id string, err error)
+	// SecretsShownIn lists the organizations in which a user was shown the secret of a key. It may leave out the personal one.
+	SecretsShownIn(userID string) ([]string, error)
+	// Owner finds the record of an organization's owner, even a deleted one.
+	Owner(organizationID, id string) (*state.Owner, error)
+	// Owners lists up to limit owners that match, by id, after the id `after`. It looks at about `most` owners, also those that exist
+	// only on keys. next is the `after` to go on with, or "" if the list ends.
+	Owners(organizationID, after string, limit, most int, match func(*state.Owner) bool) (found []state.Owner, next string, err error)
 	// AllKeys is Keys for all organizations, by organization and then by id, after the key afterID of the organization
 	// afterOrganization.
 	AllKeys(afterOrganization, afterID string, limit int) ([]state.APIKey, error)
-	// KeyUsage returns the recorded uses of keys, in the order of the ids; zero for a key that was never used. It lacks
-	// the uses that nodes have not sent yet.
-	KeyUsage(ids ...string) ([]state.KeyUsage, error)
 	Session(id string) (*state.Session, error)
 	// Identity returns the identity that has this subject at the provider.
 	Identity(provider, subject string) (*state.Identity, error)
@@ -88,64 +101,40 @@ type State interface {
 	ClusterSecrets() (*state.ClusterSecrets, error)
 	// Answers lists the records of requests with an Idempotency-Key, by scope, after a scope (nil for the first).
 	Answers(after []byte, limit int) ([]state.Idempotency, error)
+	// Answer finds one such record by its scope.
+	Answer(scope []byte) (*state.Idempotency, error)
+	// Certificates lists the listener's certificates, and the accounts at their authorities.
+	Certificates() ([]state.Certificate, error)
+	// Blocked reports whether an address is blocked at a time in Unix milliseconds. Every request calls it.
+	Blocked(addr netip.Addr, at int64) bool
+	// Blocks lists the blocks, expired ones too.
+	Blocks() ([]state.Block, error)
 	// GossipKeyring is nil until a gossip key has been installed.
 	GossipKeyring() (*state.GossipKeyring, error)
 	// Audit lists at most limit events, newest first, older than the event id `before` ("" for the newest). next is the
 	// `before` to go on with, "" if the list ends. A page may be shorter than limit, or empty, and yet have a next.
 	Audit(filter AuditFilter, before string, limit int) (events []state.AuditEvent, next string, err error)
+
+	Revocations
+	StoredBytes
+	quota.Reader
 }
 
-// OwnerIndex is an optional part of a State. Without it, a list by owner reads all keys of the organization.
-type OwnerIndex interface {
-	// KeysOfOwner is State.Keys for the keys of one owner.
-	KeysOfOwner(organizationID, owner, after string, limit int) ([]state.APIKey, error)
-}
-
-// OwnerRecords is an optional part of a State. Without it, owners are only texts on keys.
-type OwnerRecords interface {
-	OwnerIndex
-	// Owner finds the record of an organization's owner, even a deleted one.
-	Owner(organizationID, id string) (*state.Owner, error)
-	// Owners lists up to limit owners that match, by id, after the id `after`. It looks at about `most` owners, also those that exist
-	// only on keys. next is the `after` to go on with, or "" if the list ends.
-	Owners(organizationID, after string, limit, most int, match func(*state.Owner) bool) (found []state.Owner, next string, err error)
-}
-
-// AnswerIndex is an optional part of a State. Without it, only the log can tell whether an Idempotency-Key is taken.
-type AnswerIndex interface {
-	// Answer finds the record of a request with an Idempotency-Key by its scope.
-	Answer(scope []byte) (*state.Idempotency, error)
+// StoredBytes is the part of a [State] that counts the room which organizations take.
+type StoredBytes interface {
+	MaxTenantBytes() (int64, error)
+	StoredBy(*state.Organization) (own state.OrgStored, tenant state.Stored, err error)
+	EachOrgStored(func(state.OrgStored)) error
+	// Erasing reports whether the leader has yet to erase something that an operator has deleted.
+	Erasing() (bool, error)
 }
 
 // OwnerOf returns the record of an owner, or nil if there is none. id may be "".
 func OwnerOf(s State, organizationID, id string) (*state.Owner, error) {
-	records, ok := s.(OwnerRecords)
-	if !ok || id == "" {
+	if id == "" {
 		return nil, nil
 	}
-	return records.Owner(organizationID, id)
-}
-
-// Recipients is an optional part of a State. Without it, a password change lists only the keys of the user's present organizations.
-type Recipients interface {
-	// SecretsShownIn lists the organizations in which a user was shown the secret of a key. It may leave out the personal one.
-	SecretsShownIn(userID string) ([]string, error)
-}
-
-// NameClaims is an optional part of a State. Without it, an import knows only the usernames that its own lines contest.
-type NameClaims interface {
-	NameClaims(username string) (state.NameClaims, error)
-}
-
-// Certificates is an optional part of a State. It has further keys that a rotation of the secrets must re-encrypt.
-type Certificates interface {
-	Certificates() ([]state.Certificate, error)
-}
-
-// Blocks is an optional part of a State. Without it, no address is blocked.
-type Blocks interface {
-	// Blocked reports whether an address is blocked at a time in Unix milliseconds. Every request calls it.
-	Blocked(addr netip.Addr, at int64) bool
+	return s.Owner(organizationID, id)
 }
 
 // AuditFilter selects audit events; zero fields select all.
@@ -160,12 +149,16 @@ type Cluster interface {
 	// CatchUp returns once this node has applied everything that was acknowledged anywhere before the call. Concurrent
 	// calls share one probe. Errors: state.ErrUnavailable, or the context's.
 	CatchUp(ctx context.Context) error
+	// CatchUpQuietly is a CatchUp that takes longer, and usually adds no entry to the log.
+	CatchUpQuietly(ctx context.Context) error
 	// Fresh reports whether this node's state is recent enough to accept credentials (auth.max_staleness). Wait-free.
 	Fresh() bool
 	// Health lists the checks behind /readyz, always in the same order.
 	Health() []HealthCheck
 	// Leader reports whether this node leads now.
 	Leader() bool
+	// Sole reports whether this node is its cluster's only member.
+	Sole() bool
 }
 
 // HealthCheck is one line of /readyz?verbose. A node is ready when every check's Err is nil.

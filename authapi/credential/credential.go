@@ -63,7 +63,6 @@ type Store struct {
 	issuers *issuer.Registry
 	refresh refreshKeyHolder
 
-	changes      Changes
 	keys         *cache[packedKey]
 	tokenEntries *cache[*Entry]
 	// importedPrefixes has the prefixes of imported keys in other formats.
@@ -78,13 +77,9 @@ func New(cfg Config) (*Store, error) {
 	s := &Store{
 		cfg: cfg, state: cfg.State, limits: cfg.Limits, sealer: cfg.Sealer,
 		refresh: refreshKeyHolder{state: cfg.State, sealer: cfg.Sealer},
-		changes: allChanges{},
 	}
 	keyBytes, tokenBytes, _ := cfg.Auth.CacheShares()
 	s.keys, s.tokenEntries = newCache[packedKey](keyBytes), newCache[*Entry](tokenBytes)
-	if changes, ok := cfg.State.(Changes); ok {
-		s.changes = changes
-	}
 	for _, prefix := range cfg.Auth.ImportedKeyPrefixes {
 		s.importedPrefixes = append(s.importedPrefixes, []byte(prefix))
 	}

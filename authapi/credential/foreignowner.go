@@ -46,17 +46,13 @@ func (s *Store) bindOwner(set *policy.Set, cred *Entry) error {
 // existingOwner returns the owner of a token, or nil if it has neither a record nor a key. The issuer goes on making tokens for a
 // deleted owner, so a token alone must not be enough.
 func (s *Store) existingOwner(t *issuer.Token) (*state.Owner, error) {
-	records, ok := s.state.(cluster.OwnerRecords)
-	if !ok {
-		return nil, nil
-	}
-	switch owner, err := records.Owner(t.Seller, t.Owner); {
+	switch owner, err := s.state.Owner(t.Seller, t.Owner); {
 	case err != nil, owner != nil && owner.Deleted():
 		return nil, err
 	case owner != nil:
 		return owner, nil
 	}
-	if keys, err := records.KeysOfOwner(t.Seller, t.Owner, "", 1); len(keys) == 0 {
+	if keys, err := s.state.KeysOfOwner(t.Seller, t.Owner, "", 1); len(keys) == 0 {
 		return nil, err
 	}
 	return &state.Owner{OrganizationID: t.Seller, ID: t.Owner}, nil
@@ -64,7 +60,7 @@ func (s *Store) existingOwner(t *issuer.Token) (*state.Owner, error) {
 
 // ownerChanged reports whether the seller or the owner of a token may have changed after an epoch.
 func (s *Store) ownerChanged(t *issuer.Token, since uint64) bool {
-	return t.Seller != "" && (s.changes.Changed(state.OnRecord(t.Seller), since) || s.changes.Changed(state.OnOwner(t.Seller, t.Owner), since))
+	return t.Seller != "" && (s.state.Changed(state.OnRecord(t.Seller), since) || s.state.Changed(state.OnOwner(t.Seller, t.Owner), since))
 }
 
 // WatchOwner is for an export that outlives its call. The function that it returns fails once another issuer's token has been

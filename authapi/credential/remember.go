@@ -16,17 +16,6 @@ const (
 	foreignBytes = 1024
 )
 
-// Changes is implemented by a cluster.State that can tell what a new epoch has changed. Without it, each epoch empties the cache.
-type Changes interface {
-	// Changed reports whether d may have changed in an epoch after since.
-	Changed(d state.Dependency, since uint64) bool
-}
-
-// allChanges is the Changes of a state that cannot tell.
-type allChanges struct{}
-
-func (allChanges) Changed(state.Dependency, uint64) bool { return true }
-
 // Remembered returns the entry of a cached credential under the request's settings, or nil. The entry of an API key is made in buf.
 // So it is valid until buf is used again, but its strings may be kept.
 func (s *Store) Remembered(buf *Buffer, hash *[32]byte, set *policy.Set, now time.Time) *Entry {
@@ -68,16 +57,16 @@ func (s *Store) CacheSize() (size CacheSize) {
 // keyChanged reports whether the key, its organization, its owner or one of its makers may have changed after an epoch.
 func (s *Store) keyChanged(key packedKey, since uint64) bool {
 	id, organization, makers := key.dependencies()
-	changed := s.changes.Changed(state.OnRecord(id), since) || s.changes.Changed(state.OnRecord(organization), since)
+	changed := s.state.Changed(state.OnRecord(id), since) || s.state.Changed(state.OnRecord(organization), since)
 	for makers != "" && !changed {
-		changed = s.changes.Changed(state.Dependency(makers.word()), since)
+		changed = s.state.Changed(state.Dependency(makers.word()), since)
 	}
 	return changed
 }
 
 // tokenChanged reports whether something that a token's entry was made from may have changed after an epoch.
 func (s *Store) tokenChanged(e *Entry, since uint64) bool {
-	changed := func(d state.Dependency) bool { return s.changes.Changed(d, since) }
+	changed := func(d state.Dependency) bool { return s.state.Changed(d, since) }
 	switch p := e.Principal; {
 	case p.Foreign != nil:
 		return changed(state.OnDenial(p.Foreign.Subject)) || changed(state.OnDenial(p.Foreign.ID)) || s.ownerChanged(p.Foreign, since)

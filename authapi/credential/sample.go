@@ -78,7 +78,6 @@ func (s *Store) sampleSession(set *policy.Set, org *state.Organization, role str
 // sampleRecords is the state of one sample. It has only the methods that a look-up calls.
 type sampleRecords struct {
 	cluster.State
-	cluster.OwnerRecords
 	org   state.Organization
 	owner *state.Owner
 	key   state.APIKey

@@ -55,11 +55,7 @@ func (c *Call) spentAsAgreed(admitted callers.Terms, limit policy.Exhausted) boo
 
 // balanceRanOut reports whether a balance has had credits, and the last ones were not taken back.
 func (e *Edge) balanceRanOut(id quota.ID, lastAdmission int64) bool {
-	records, ok := e.state.(quota.Reader)
-	if !ok {
-		return false
-	}
-	r, err := quota.Read[quota.Record](records, quota.RecordKey(id))
+	r, err := quota.Read[quota.Record](e.state, quota.RecordKey(id))
 	if err != nil || r.Balance == nil || r.Balance.Account.Granted == 0 {
 		return false
 	}
@@ -68,7 +64,7 @@ func (e *Edge) balanceRanOut(id quota.ID, lastAdmission int64) bool {
 		return false
 	}
 	// Each grant that a withdrawal has emptied gets a later entry.
-	entries, err := r.Balance.Entries(records, 0, balance.MaxGrants+1)
+	entries, err := r.Balance.Entries(e.state, 0, balance.MaxGrants+1)
 	for _, entry := range entries {
 		if entry.Kind != quota.EntryUsedUp {
 			return entry.Kind != quota.EntryWithdrawn || lastAdmission-entry.At > balanceWindow.Milliseconds()

@@ -97,7 +97,6 @@ type Edge struct {
 	pulse       pulse
 	cfg         Config
 	state       cluster.State
-	blocks      cluster.Blocks // nil if the state has none
 	cluster     *cluster.Client
 	incidents   *cluster.Incidents
 	limits      policy.Limits
@@ -133,7 +132,6 @@ func New(cfg Config) (*Edge, error) {
 	}
 	e.callers = new(callers.Table)
 	e.room = waiting.NewRoom(cfg.Cluster.CatchUpUntil)
-	e.blocks, _ = cfg.State.(cluster.Blocks)
 	e.auth = authenticator{
 		credentials: cfg.Credentials, cluster: cfg.Cluster, requests: e.requests, serveStale: cfg.Auth.ServeStale,
 	}

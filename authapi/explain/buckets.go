@@ -41,9 +41,7 @@ func (s *Service) addCounters(ctx context.Context, by asker, t *target, out *Ans
 	}
 
 	var wg sync.WaitGroup
-	if nodes, ok := s.Nodes.(Availability); ok {
-		wg.Go(func() { out.RefusingNodes = append(out.RefusingNodes, nodes.Refusing(ctx)...) })
-	}
+	wg.Go(func() { out.RefusingNodes = append(out.RefusingNodes, s.Nodes.Refusing(ctx)...) })
 	have := s.askCounters(ctx, slices.Concat(spent, shown))
 	wg.Wait()
 

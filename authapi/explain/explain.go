@@ -173,30 +173,11 @@ type Nodes interface {
 	Limits(ctx context.Context, buckets []policy.SubjectBucket) []Limit
 	// Refusals returns the newest refusals that f selects, and the names of the nodes that did not answer.
 	Refusals(ctx context.Context, f refusal.Filter) (found []refusal.Refusal, missing []string)
-}
-
-// Availability is implemented by [Nodes] whose members may be unable to decide. It is apart because programs have their own Nodes.
-type Availability interface {
+	// Records returns the newest MaxRecords records that f selects, and names the nodes that did not send theirs, for people.
+	Records(ctx context.Context, f requestlog.Filter) (found []requestlog.Record, missing []string)
 	// Refusing returns the value of Answer.RefusingNodes.
 	Refusing(ctx context.Context) []string
-}
-
-// Alone returns the Nodes of a server that is not part of a node. It has refusals and records, but cannot look into its limiter.
-func Alone(m *refusal.Memory, requests *requestlog.Log) Nodes { return alone{m, requests} }
-
-type alone struct {
-	memory   *refusal.Memory
-	requests *requestlog.Log
-}
-
-func (alone) Limits(context.Context, []policy.SubjectBucket) []Limit { return []Limit{} }
-
-func (a alone) Refusals(_ context.Context, f refusal.Filter) ([]refusal.Refusal, []string) {
-	return a.memory.Find(f), []string{}
-}
-
-func (a alone) Records(_ context.Context, f requestlog.Filter) ([]requestlog.Record, []string) {
-	return a.requests.Find(f, "", MaxRecords).Records, nil
+	prepaid.Nodes
 }
 
 // Service answers questions. All fields are required. It is safe for concurrent use.

@@ -52,9 +52,9 @@ func (s *Service) recent(ctx context.Context, by asker, t *target) []requestlog.
 	}
 	list := slices.Clone(t.records)
 	var wg sync.WaitGroup // a node that does not respond delays each call, and t.missing already names it
-	if nodes, ok := s.Nodes.(Recorder); ok && len(list) == 0 {
+	if len(list) == 0 {
 		f.Request = t.requestID
-		wg.Go(func() { list, _ = nodes.Records(ctx, f) })
+		wg.Go(func() { list, _ = s.Nodes.Records(ctx, f) })
 	}
 	if len(t.refusals) == refusal.MaxFound && t.requestID == "" && !t.foreign {
 		distinct := t.filter
@@ -81,10 +81,6 @@ func (s *Service) recent(ctx context.Context, by asker, t *target) []requestlog.
 
 // sinceDenials returns the latest requests at each route that has denied one. They may show that the caller has corrected its mistake.
 func (s *Service) sinceDenials(ctx context.Context, f requestlog.Filter, refusals []refusal.Refusal) []requestlog.Record {
-	nodes, ok := s.Nodes.(Recorder)
-	if !ok {
-		return nil
-	}
 	var wg sync.WaitGroup
 	found, asked := make([][]requestlog.Record, len(refusals)), map[string]bool{"": true}
 	for i, r := range refusals {
@@ -92,7 +88,7 @@ func (s *Service) sinceDenials(ctx context.Context, f requestlog.Filter, refusal
 		atRoute.Route = routeOf(&r)
 		if isDenial(r.Status) && !asked[atRoute.Route] {
 			asked[atRoute.Route] = true
-			wg.Go(func() { found[i], _ = nodes.Records(ctx, atRoute) })
+			wg.Go(func() { found[i], _ = s.Nodes.Records(ctx, atRoute) })
 		}
 	}
 	wg.Wait()

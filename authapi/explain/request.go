@@ -15,12 +15,6 @@ import (
 // MaxRecords is the most records that an answer has. A call that verifies many credentials has a record for each.
 const MaxRecords = 20
 
-// Recorder is implemented by [Nodes] that keep records of requests. It is apart because programs have their own Nodes.
-type Recorder interface {
-	// Records returns the newest MaxRecords records that f selects, and names the nodes that did not send theirs, for people.
-	Records(ctx context.Context, f requestlog.Filter) (found []requestlog.Record, missing []string)
-}
-
 // request is like targets for a request's id. It finds the sender by the request's refusals, or else by its records.
 func (s *Service) request(ctx context.Context, by asker, id string) (found []*target, missing []string, err error) {
 	f := by.filter()
@@ -28,8 +22,8 @@ func (s *Service) request(ctx context.Context, by asker, id string) (found []*ta
 	refusals, silent := s.refusals(ctx, by, f)
 	missing = silent
 	var records []requestlog.Record
-	if nodes, ok := s.Nodes.(Recorder); ok && (by.operator() || (by.support && len(refusals) == 0)) {
-		records, missing = nodes.Records(ctx, requestlog.Filter{Request: id, Organization: by.organization})
+	if by.operator() || (by.support && len(refusals) == 0) {
+		records, missing = s.Nodes.Records(ctx, requestlog.Filter{Request: id, Organization: by.organization})
 	}
 	var t *target
 	switch {

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/operator"
 	"sluice/authapi/organization"
 	"sluice/authapi/owner"
@@ -60,8 +59,7 @@ func (s *Service) search(ctx context.Context, by asker, q Question) ([]*target, 
 // byBeginning returns up to maxMatches owners whose name begins with the question's text, in any case. The most recently refused
 // comes first. That is a guess, so [Service.Find] does not use it: its callers change what it finds.
 func (s *Service) byBeginning(ctx context.Context, by asker, q Question) ([]*target, error) {
-	records, ok := s.State.(cluster.OwnerRecords)
-	if !ok || q.Kind != "" || q.Subject == "" {
+	if q.Kind != "" || q.Subject == "" {
 		return nil, nil
 	}
 	organizations, err := s.organizationsOf(by)
@@ -71,7 +69,7 @@ func (s *Service) byBeginning(ctx context.Context, by asker, q Question) ([]*tar
 	var candidates []candidate
 	beginning, left := owner.Fold(q.Subject), maxOwners
 	for _, org := range organizations {
-		owners, _, err := records.Owners(org.ID, "", maxMatches, left, func(o *state.Owner) bool {
+		owners, _, err := s.State.Owners(org.ID, "", maxMatches, left, func(o *state.Owner) bool {
 			left--
 			return strings.HasPrefix(owner.Fold(o.Name), beginning)
 		})
@@ -169,16 +167,15 @@ func (s *Service) eachName(ctx context.Context, by asker, organizations []state.
 	if by.onlyOwn {
 		return nil
 	}
-	records, _ := s.State.(cluster.OwnerRecords)
 	left := maxScanned
 	for _, org := range organizations {
 		if !org.Personal { // a personal organization is named after its user
 			visit(org.Name, candidate{id: org.ID})
 		}
-		if records == nil || left <= 0 {
+		if left <= 0 {
 			continue
 		}
-		_, _, err := records.Owners(org.ID, "", 1, left, func(o *state.Owner) bool {
+		_, _, err := s.State.Owners(org.ID, "", 1, left, func(o *state.Owner) bool {
 			left--
 			visit(o.ID, candidate{ownerIn: org.ID, id: o.ID})
 			visit(o.Name, candidate{ownerIn: org.ID, id: o.ID})

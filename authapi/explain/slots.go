@@ -22,7 +22,7 @@ type Slots struct {
 
 // askSlots asks all members how many slots their requests have. It returns nil if no node can tell.
 func (s *Service) askSlots(ctx context.Context, id quota.ID) *Slots {
-	views, all := s.Balances.Views(ctx, id)
+	views, all := s.Nodes.Views(ctx, id)
 	if len(views) == 0 {
 		return nil
 	}

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"sluice/authapi"
+	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/policy"
 	"sluice/authapi/ratelimit"
 	"sluice/limiter"
@@ -25,7 +26,7 @@ func newBudget(t *testing.T, change func(*policy.Policy)) *service {
 		l.SetState(limiter.State{HorizonMillis: start.Add(time.Hour).UnixMilli(), Rosters: []limiter.Roster{{Index: 1, Nodes: []string{"a"}}}})
 		p := descriptorPolicy("budget", 100, 86400)
 		change(&p)
-		c.Limits, c.Limit.Policies = l, []policy.Policy{p}
+		c.Limits, c.Limit.Policies = authtest.NewReal(l), []policy.Policy{p}
 		c.Limit.Descriptors = []policy.DescriptorRule{{Domain: "edge", Entries: entries("user", ""), Policy: "budget"}}
 	})
 }

@@ -15,7 +15,7 @@ func (s *Service) reportDeleted(ctx context.Context, c *edge.Call, l leak, key *
 	if key.RevokedAt == 0 || harmless {
 		return nil
 	}
-	if mayReturn, err := cluster.RevocationsIn(s.State).RevokedByDeletion(key); !mayReturn {
+	if mayReturn, err := s.State.RevokedByDeletion(key); !mayReturn {
 		return err
 	}
 	event := c.Event("api_key.leaked", key.OrganizationID, cluster.KindKey, key.ID, "action", "revoked", "secret", secret, "url", l.URL, "source", l.Source)

@@ -84,11 +84,6 @@ func (s *Service) reportAll(c *edge.Call, leaks []leak) error {
 	return nil
 }
 
-// earlierSecrets is an optional part of the state.
-type earlierSecrets interface {
-	KeyOfEarlierSecret(hash [32]byte) (id string, err error)
-}
-
 // Which secret of a key has leaked, as the audit log names it.
 const (
 	secretCurrent  = "current"
@@ -101,10 +96,7 @@ func (s *Service) leakedKey(hash [32]byte) (key *state.APIKey, secret string, er
 	if key, err = s.State.KeyByHash(hash); err != nil || key != nil && subtle.ConstantTimeCompare(hash[:], key.Hash) == 1 {
 		return key, secretCurrent, err
 	}
-	var id string
-	if view, ok := s.State.(earlierSecrets); ok {
-		id, err = view.KeyOfEarlierSecret(hash)
-	}
+	id, err := s.State.KeyOfEarlierSecret(hash)
 	if id == "" || err != nil {
 		return key, secretPrevious, err
 	}

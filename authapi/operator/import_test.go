@@ -141,6 +141,8 @@ func (x clusterExport) Organizations(fn func(*state.Organization) error) error {
 	})
 }
 
+func (clusterExport) Owners(func(*state.Owner) error) error { return nil }
+
 func (x clusterExport) Members(fn func(*state.Membership) error) error {
 	return x.each(func(_ *state.User, m *state.Membership) error { return fn(m) })
 }

@@ -190,7 +190,7 @@ func explainLeft(causes map[string]state.Cause) []LeftKey {
 
 // undoableSince returns the log's time at which a key was revoked or its run started, or 0 if that cannot be undone.
 func (s *Service) undoableSince(key *state.APIKey) (int64, error) {
-	revocation, err := cluster.RevocationsIn(s.state).Revocation(key.OrganizationID, key.ID)
+	revocation, err := s.state.Revocation(key.OrganizationID, key.ID)
 	if revocation == nil || !revocation.Cause.Undoable() {
 		return 0, err
 	}

@@ -237,11 +237,7 @@ func (s *Service) resealKeys(ctx context.Context, secrets *state.ClusterSecrets)
 
 // resealCertificates re-encrypts the keys of the listener's certificates, and of the accounts at their authorities.
 func (s *Service) resealCertificates(ctx context.Context) error {
-	stored, ok := s.state.(cluster.Certificates)
-	if !ok {
-		return nil
-	}
-	list, err := stored.Certificates()
+	list, err := s.state.Certificates()
 	if err != nil {
 		return fmt.Errorf("read certificates: %w", err)
 	}

@@ -66,8 +66,7 @@ func (s *Service) chooseRun(organizationID string, since int64) (revocationRun, 
 
 // runsSince returns the runs that have started since a time, oldest first, and the causes of all revocations since then.
 func (s *Service) runsSince(organizationID string, since int64) ([]revocationRun, map[string]state.Cause, error) {
-	revocations := cluster.RevocationsIn(s.state)
-	recorded, err := revocations.RevocationRuns(organizationID)
+	recorded, err := s.state.RevocationRuns(organizationID)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -77,7 +76,7 @@ func (s *Service) runsSince(organizationID string, since int64) ([]revocationRun
 	}
 	var older []state.Revocation
 	for after := ""; ; {
-		page, err := revocations.Revocations(organizationID, after, organization.KeyPage)
+		page, err := s.state.Revocations(organizationID, after, organization.KeyPage)
 		if err != nil {
 			return nil, nil, err
 		}

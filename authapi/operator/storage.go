@@ -16,21 +16,9 @@ type Storage struct {
 	MaxAccountBytes int64  `json:"max_account_bytes"`
 }
 
-// storedBytes is an optional part of a cluster.State. Without it, nothing is counted.
-type storedBytes interface {
-	MaxTenantBytes() (int64, error)
-	StoredBy(*state.Organization) (own state.OrgStored, tenant state.Stored, err error)
-	EachOrgStored(func(state.OrgStored)) error
-	Erasing() (bool, error)
-}
-
 // erasing reports whether the leader has yet to erase something that an operator has deleted.
 func (s *Service) erasing() (bool, error) {
-	counts, ok := s.state.(storedBytes)
-	if !ok {
-		return false, nil
-	}
-	return counts.Erasing()
+	return s.state.Erasing()
 }
 
 // FormatBytes returns a size as text for people.
@@ -46,25 +34,20 @@ func FormatBytes(bytes int64) string {
 
 // storageOf returns nil for a seller, which takes no room.
 func (s *Service) storageOf(org *state.Organization) (*Storage, error) {
-	counts, ok := s.state.(storedBytes)
-	if !ok || org.Seller {
+	if org.Seller {
 		return nil, nil
 	}
-	own, tenant, err := counts.StoredBy(org)
+	own, tenant, err := s.state.StoredBy(org)
 	if err != nil {
 		return nil, err
 	}
-	room, err := counts.MaxTenantBytes()
+	room, err := s.state.MaxTenantBytes()
 	return &Storage{Bytes: own.Stored.Bytes, AccountID: own.Tenant, AccountBytes: tenant.Bytes, MaxAccountBytes: room}, err
 }
 
 // storedParts returns the organizations that take room of a tenant, or of any for "". It reads the counts of all organizations.
 func (s *Service) storedParts(tenant string) (parts []state.OrgStored, err error) {
-	counts, ok := s.state.(storedBytes)
-	if !ok {
-		return nil, nil
-	}
-	err = counts.EachOrgStored(func(part state.OrgStored) {
+	err = s.state.EachOrgStored(func(part state.OrgStored) {
 		if part.Stored.Bytes > 0 && (tenant == "" || part.Tenant == tenant) {
 			parts = append(parts, part)
 		}

@@ -269,7 +269,7 @@ func (s *Service) addressSubject(text string) (policy.Subject, error) {
 	}
 	out, err = set.ExplainAddress(s.limits, out, addr)
 	// Users can read this note, so it has neither the block's network nor the operator's reason.
-	if blocks, ok := s.state.(cluster.Blocks); ok && blocks.Blocked(addr, s.clock().UnixMilli()) {
+	if s.state.Blocked(addr, s.clock().UnixMilli()) {
 		out.Note, out.Rejected = "an operator has blocked "+addr.String()+", so every request from it gets a 403", true
 	}
 	return out, err

@@ -142,11 +142,7 @@ func (s *Service) countKeys(org string, stops *Stops) (complete bool) {
 }
 
 func (s *Service) countCustomers(org string, stops *Stops) (complete bool) {
-	records, ok := s.state.(cluster.OwnerRecords)
-	if !ok {
-		return false
-	}
-	_, next, err := records.Owners(org, "", 1, maxCountedOwners, func(*state.Owner) bool {
+	_, next, err := s.state.Owners(org, "", 1, maxCountedOwners, func(*state.Owner) bool {
 		stops.Customers++
 		return false // a match would be read in full
 	})
@@ -154,12 +150,8 @@ func (s *Service) countCustomers(org string, stops *Stops) (complete bool) {
 }
 
 func (s *Service) countHolds(org string, stops *Stops) (complete bool) {
-	records, ok := s.state.(quota.Reader)
-	if !ok {
-		return false
-	}
 	read, all := 0, []byte{quota.HoldPrefix}
-	err := records.EachQuota(all, all, func(_, value []byte) (bool, error) {
+	err := s.state.EachQuota(all, all, func(_, value []byte) (bool, error) {
 		h, err := quota.Decode[quota.Hold](value)
 		if err == nil && h.Organization == org && h.End == quota.Done {
 			stops.OpenHolds++

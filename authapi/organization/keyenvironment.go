@@ -35,13 +35,9 @@ func (s *Service) pays(c *edge.Call, owner string) (bool, error) {
 	if err != nil || record != nil && record.Plan != "" {
 		return err == nil, err
 	}
-	balances, ok := s.state.(quota.Reader)
-	if !ok {
-		return false, nil
-	}
 	for _, p := range c.Settings.BalancePolicies() {
 		name := quota.BalanceName{Organization: org, Policy: p.Stored, By: quota.ByOwner, Subject: owner}
-		r, err := quota.Read[quota.Record](balances, quota.RecordKey(name.ID()))
+		r, err := quota.Read[quota.Record](s.state, quota.RecordKey(name.ID()))
 		if err != nil || r.Balance != nil && c.Settings.IsLive(name) {
 			return err == nil, err
 		}

@@ -112,10 +112,10 @@ func SearchedTexts(k *state.APIKey) []string {
 	return texts
 }
 
-// Candidates is State.Keys. It leaves out other owners' keys if the state has an index for that.
+// Candidates is State.Keys. It leaves out other owners' keys.
 func (f *KeyFilter) Candidates(from cluster.State, org, after string, limit int) ([]state.APIKey, error) {
-	if index, ok := from.(cluster.OwnerIndex); ok && f.owner != "" {
-		return index.KeysOfOwner(org, f.owner, after, limit)
+	if f.owner != "" {
+		return from.KeysOfOwner(org, f.owner, after, limit)
 	}
 	return from.Keys(org, after, limit)
 }

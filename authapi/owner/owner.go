@@ -73,26 +73,16 @@ type Detail struct {
 	etag   string
 }
 
-// records returns the owners in the state. A program that embeds the API may have a State without them.
-func (s *Service) records() (cluster.OwnerRecords, error) {
-	records, ok := s.State.(cluster.OwnerRecords)
-	if !ok {
-		return nil, web.NotFound()
-	}
-	return records, nil
-}
-
 func errNoSuchOwner() error {
 	return web.NewProblem(http.StatusNotFound, state.CodeNotFound, "the organization has no such owner")
 }
 
 // find returns an owner that has a record or a key, or else nil.
 func (s *Service) find(org, id string) (*state.Owner, error) {
-	records, ok := s.State.(cluster.OwnerRecords)
-	if !ok || organization.CheckOwner(id) != "" {
+	if organization.CheckOwner(id) != "" {
 		return nil, nil
 	}
-	o, err := records.Owner(org, id)
+	o, err := s.State.Owner(org, id)
 	switch {
 	case err != nil:
 		return nil, err
@@ -101,7 +91,7 @@ func (s *Service) find(org, id string) (*state.Owner, error) {
 	case o != nil:
 		return o, nil
 	}
-	keys, err := records.KeysOfOwner(org, id, "", 1)
+	keys, err := s.State.KeysOfOwner(org, id, "", 1)
 	if err != nil {
 		return nil, err
 	}
@@ -140,11 +130,7 @@ func (s *Service) List(org *state.Organization, query func(string) string, after
 	if enabled != "" && enabled != "true" && enabled != "false" {
 		return nil, "", web.Invalid("enabled", "must be true or false")
 	}
-	records, err := s.records()
-	if err != nil {
-		return nil, "", err
-	}
-	found, next, err := records.Owners(org.ID, after, limit, maxSearched, func(o *state.Owner) bool {
+	found, next, err := s.State.Owners(org.ID, after, limit, maxSearched, func(o *state.Owner) bool {
 		if plan != "" && plan != cmp.Or(names.StoredPlan(o.Terms(org).Plan), policy.PlanNone) {
 			return false
 		}

@@ -283,18 +283,18 @@ func (a *Admission) tellLimiter(i int) {
 		// No advance was taken. A refund or a settlement would give back units that the request never spent.
 		if it.paid != 0 {
 			charge.Cost = it.paid
-			Spend(a.limits, *charge)
+			a.limits.Spend(*charge)
 		}
 	case it.paid == 0:
 		a.limits.Refund(a.charges[i : i+1])
 	case charge.Certain:
 		a.undelivered.Add(charge)
 	case it.paid != it.advance:
-		Settle(a.limits, charge, it.paid)
+		a.limits.Settle(charge, it.paid)
 	case it.balance, charge.Provisional, charge.Estimate:
 		// The advance was right, but these need a settlement all the same. Without one, a balance or an estimate would
 		// only hold the units, and a provisional charge would keep its period from being closed.
-		Settle(a.limits, charge, it.paid)
+		a.limits.Settle(charge, it.paid)
 	}
 	if limiter.Overdue(charge) && !charge.Estimate {
 		it.paid, it.basis = it.advance, fixed // its period may be closed, and has refunded nothing

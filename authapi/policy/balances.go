@@ -91,10 +91,7 @@ func (p *Payer) Balances() (names []quota.BalanceName) {
 
 // LimiterOf returns the limiter behind limits. It returns nil if there is none, or if the cluster's log keeps no balances yet.
 func LimiterOf(limits Limits) *limiter.Limiter {
-	l, _ := limits.(*limiter.Limiter)
-	if wrapper, ok := limits.(interface{ Limiter() *limiter.Limiter }); ok {
-		l = wrapper.Limiter()
-	}
+	l := limits.Limiter()
 	if l == nil || l.Quotas() == nil {
 		return nil
 	}

@@ -17,41 +17,9 @@ const (
 	ChargeAfter  = "after"  // the cost has been incurred, and counts even beyond the limit
 )
 
-// Spender is implemented by Limits that keep debts; see [limiter.Limiter.Spend].
-type Spender interface {
-	Spend(charge limiter.Charge) limiter.Verdict
-	Debts() []limiter.Charge
-}
-
-// Spend charges a cost that has been incurred. If limits is not a Spender, it spends what is left and keeps no debt.
-func Spend(limits Limits, c limiter.Charge) limiter.Verdict {
-	if s, ok := limits.(Spender); ok {
-		return s.Spend(c)
-	}
-	v := make([]limiter.Verdict, 2)
-	outcome := limits.Take([]limiter.Charge{c}, v[:1])
-	if outcome == limiter.Refused && v[0].Remaining > 0 {
-		// A refusal spends nothing, so a cost above what is left would otherwise be free.
-		c.Cost = v[0].Remaining
-		v[0].Remaining = 0
-		limits.Take([]limiter.Charge{c}, v[1:])
-	}
-	return v[0]
-}
-
-// Settler is implemented by Limits that keep quotas; see [limiter.Limiter.Prepare] and [limiter.Limiter.Settle].
-type Settler interface {
-	Prepare(charge limiter.Charge) limiter.Verdict
-	Settle(paid *limiter.Charge, cost int64)
-}
-
-// Prepare makes room for [Spend] under p. If there is none, it returns a 429 or state.ErrUnavailable.
+// Prepare makes room for [Limits.Spend] under p. If there is none, it returns a 429 or state.ErrUnavailable.
 func (p *Limit) Prepare(limits Limits, c limiter.Charge) error {
-	s, ok := limits.(Settler)
-	if !ok {
-		return nil
-	}
-	v := s.Prepare(c)
+	v := limits.Prepare(c)
 	switch v.Outcome {
 	case limiter.Admitted:
 		return nil
@@ -63,23 +31,6 @@ func (p *Limit) Prepare(limits Limits, c limiter.Charge) error {
 		return limitExceeded(p.Name, why+"; nothing was charged, so send the request again", v.RetryAfter)
 	default:
 		return state.ErrUnavailable
-	}
-}
-
-// Settle replaces the advance paid with the request's whole cost. If limits is not a Settler, it refunds and spends.
-func Settle(limits Limits, paid *limiter.Charge, cost int64) {
-	if s, ok := limits.(Settler); ok {
-		s.Settle(paid, cost)
-		return
-	}
-	rest := limiter.Charge{Bucket: paid.Bucket, Quota: paid.Quota, Rule: paid.Rule, Tenant: paid.Tenant, Cost: cost}
-	if cost < paid.Cost {
-		limits.Refund([]limiter.Charge{*paid}) // only a whole charge can be refunded, so the cost is then spent again
-	} else {
-		rest.Cost -= paid.Cost
-	}
-	if rest.Cost > 0 {
-		Spend(limits, rest)
 	}
 }
 

@@ -245,7 +245,7 @@ func flood(t *testing.T, values, maxBuckets int) {
 			t.Fatalf("value %d gets %d, want 200", i, status)
 		}
 	}
-	stats := e.Limiter().(*limiter.Limiter).Stats()
+	stats := e.Limiter().Limiter().Stats()
 	if got := stats.Buckets; got < maxBuckets/8 || got > maxBuckets/2 {
 		t.Errorf("the limiter has %d buckets, want about a quarter of %d", got, maxBuckets)
 	}

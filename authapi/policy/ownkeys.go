@@ -71,12 +71,6 @@ func (set *Set) DescriptorBuckets(limits Limits, domain string, entries []Descri
 	return list
 }
 
-// QuotaFinder is an optional part of Limits.
-type QuotaFinder interface {
-	// QuotaRules returns the rules of the quotas in use that differ from like only in their window or algorithm.
-	QuotaRules(like limiter.QuotaID) []limiter.Rule
-}
-
 // callerRuleBuckets finds a subject's buckets under p, whose callers bring their own rules. Only quotas and debts
 // remember those rules.
 func callerRuleBuckets(limits Limits, p *Limit, subject []byte, of Tenant) (list []SubjectBucket) {
@@ -89,16 +83,12 @@ func callerRuleBuckets(limits Limits, p *Limit, subject []byte, of Tenant) (list
 			})
 		}
 	}
-	if f, ok := limits.(QuotaFinder); ok {
-		for _, rule := range f.QuotaRules(limiter.QuotaOf(cmp.Or(of.ID, p.Space), p.Space, limiter.Rule{}, subject)) {
-			add(rule)
-		}
+	for _, rule := range limits.QuotaRules(limiter.QuotaOf(cmp.Or(of.ID, p.Space), p.Space, limiter.Rule{}, subject)) {
+		add(rule)
 	}
-	if s, ok := limits.(Spender); ok {
-		for _, d := range s.Debts() {
-			if limits.Bucket(p.Space, d.Rule, subject) == d.Bucket {
-				add(d.Rule)
-			}
+	for _, d := range limits.Debts() {
+		if limits.Bucket(p.Space, d.Rule, subject) == d.Bucket {
+			add(d.Rule)
 		}
 	}
 	return list

@@ -29,6 +29,7 @@
 package policy
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -36,9 +37,10 @@ import (
 
 	"sluice/authapi/policy/route"
 	"sluice/limiter"
+	"sluice/limiter/quota"
 )
 
-// Limits is the limiter as the handlers use it. All methods are safe for concurrent use and allocate nothing.
+// Limits is the limiter as the handlers use it. All methods are safe for concurrent use. Those that decide allocate nothing.
 type Limits interface {
 	// Bucket names the bucket of a subject under a policy.
 	Bucket(policy string, rule limiter.Rule, subject []byte) limiter.BucketID
@@ -51,6 +53,22 @@ type Limits interface {
 	Peek(charge limiter.Charge) limiter.Verdict
 	// Refund gives back what Take charged for a request that this node then answered with 503.
 	Refund(charges []limiter.Charge)
+	// Prepare makes room for a Spend, and Spend charges a cost that has been incurred. What does not fit becomes one of the Debts.
+	Prepare(charge limiter.Charge) limiter.Verdict
+	Spend(charge limiter.Charge) limiter.Verdict
+	Debts() []limiter.Charge
+	// Settle replaces the advance paid with the request's whole cost.
+	Settle(paid *limiter.Charge, cost int64)
+
+	// Limiter returns the limiter itself, or nil before it is open.
+	Limiter() *limiter.Limiter
+	// QuotaRules returns the rules of the quotas in use that differ from like only in their window or algorithm.
+	QuotaRules(like limiter.QuotaID) []limiter.Rule
+	// Recount asks all nodes to report their counts, and waits for them until ctx ends. mark is for quota.History.Pending.
+	Recount(ctx context.Context) (mark uint64, err error)
+	// IndexedQuotas and QuotaHistory are those of raftfsm.View.
+	IndexedQuotas(prefix, from []byte, limit int) ([]quota.Indexed, error)
+	QuotaHistory(id quota.ID) (*quota.History, error)
 }
 
 // Set is one version of the routes, limits and scopes. It is immutable except for its counters. Policies, routes and buckets

@@ -1,9 +1,12 @@
 package policy
 
 import (
+	"context"
+
 	"sluice/authapi/policy/price"
 	"sluice/authapi/requestlog"
 	"sluice/limiter"
+	"sluice/limiter/quota"
 )
 
 // This file shows what a made-up request would spend and pay. Package effects asks here.
@@ -47,6 +50,35 @@ func (Unspent) Peek(c limiter.Charge) limiter.Verdict {
 
 // Refund implements [Limits].
 func (Unspent) Refund([]limiter.Charge) {}
+
+// Prepare implements [Limits].
+func (Unspent) Prepare(limiter.Charge) limiter.Verdict {
+	return limiter.Verdict{Outcome: limiter.Admitted}
+}
+
+// Spend implements [Limits].
+func (u Unspent) Spend(c limiter.Charge) limiter.Verdict { return u.Peek(c) }
+
+// Debts implements [Limits].
+func (Unspent) Debts() []limiter.Charge { return nil }
+
+// Settle implements [Limits].
+func (Unspent) Settle(*limiter.Charge, int64) {}
+
+// Limiter implements [Limits].
+func (Unspent) Limiter() *limiter.Limiter { return nil }
+
+// QuotaRules implements [Limits].
+func (Unspent) QuotaRules(limiter.QuotaID) []limiter.Rule { return nil }
+
+// Recount implements [Limits].
+func (Unspent) Recount(context.Context) (mark uint64, err error) { return 0, nil }
+
+// IndexedQuotas implements [Limits].
+func (Unspent) IndexedQuotas(_, _ []byte, _ int) ([]quota.Indexed, error) { return nil, nil }
+
+// QuotaHistory implements [Limits].
+func (Unspent) QuotaHistory(quota.ID) (*quota.History, error) { return nil, nil }
 
 // Spending is what a request spends from one enforced policy.
 type Spending struct {

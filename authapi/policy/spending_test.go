@@ -13,6 +13,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/limiter"
@@ -79,7 +80,7 @@ func last(list any) any { return list.([]any)[len(list.([]any))-1] }
 func TestSpending_ADeniedRequestNeverTakesAQuota(t *testing.T) {
 	t.Parallel()
 	limits := new(provisional)
-	s := newShop(t, func(c *authapi.Config, _ *policy.Policy) { limits.Limiter, c.Limits = apitest.UseLog(t, c), limits })
+	s := newShop(t, func(c *authapi.Config, _ *policy.Policy) { limits.Real, c.Limits = apitest.UseLog(t, c), limits })
 	s.WantEveryWay("without the plan", s.EveryWay("PUT", "/geo", "X-API-Key", s.key), 403, "forbidden")
 	s.want("PATCH /geo", 405, "api_key=49 month=40")
 	s.want("GET /geo", 200, "api_key=39 month=30")
@@ -158,7 +159,7 @@ func TestSpending_MethodsAreThoseOfTheDescribedRequest(t *testing.T) {
 
 // provisional counts the admitted charges that still await their settlement.
 type provisional struct {
-	*limiter.Limiter
+	*authtest.Real
 	mu          sync.Mutex
 	taken, open int
 	refunded    atomic.Int64 // units
@@ -175,7 +176,7 @@ func (p *provisional) add(n int, charges ...limiter.Charge) {
 }
 
 func (p *provisional) Take(charges []limiter.Charge, verdicts []limiter.Verdict) limiter.Outcome {
-	outcome := p.Limiter.Take(charges, verdicts)
+	outcome := p.Real.Take(charges, verdicts)
 	if outcome == limiter.Admitted {
 		p.add(1, charges...)
 	}
@@ -191,14 +192,14 @@ func (p *provisional) Refund(charges []limiter.Charge) {
 func (p *provisional) Settle(paid *limiter.Charge, cost int64) {
 	p.add(-1, *paid)
 	p.refunded.Add(max(paid.Cost-cost, 0))
-	p.Limiter.Settle(paid, cost)
+	p.Real.Settle(paid, cost)
 }
 
 func TestSpending_EachProvisionalChargeEndsOnce(t *testing.T) {
 	t.Parallel()
 	limits := new(provisional)
 	s := newShop(t, func(c *authapi.Config, month *policy.Policy) {
-		limits.Limiter, c.Limits = apitest.UseLog(t, c), limits
+		limits.Real, c.Limits = apitest.UseLog(t, c), limits
 		month.Rule, month.Refund = apitest.Daily(1000), []string{"5xx"}
 		tokens := *month
 		tokens.Name, tokens.Cost, tokens.Hold = "tokens", authapi.CostSource{Header: "X-Cost"}, 20

@@ -27,7 +27,7 @@ func (u *Undelivered) Empty() bool { return len(u.charges) == 0 }
 func (u *Undelivered) Finish(limits Limits, delivered bool) {
 	if delivered {
 		for i := range u.charges {
-			Settle(limits, &u.charges[i], u.charges[i].Cost)
+			limits.Settle(&u.charges[i], u.charges[i].Cost)
 		}
 	} else {
 		limits.Refund(u.charges)

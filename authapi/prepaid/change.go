@@ -127,7 +127,7 @@ func (s *Service) Grant(ctx context.Context, by Caller, b *quota.Balance, in *Ne
 	id := quota.GrantIDOf(b.Name.ID(), grant.Reference) // so a payment that is reported twice is granted once
 	// A stray space would make a repeated payment a new one. Older releases have stored such references, and their repeats must match.
 	if strings.TrimSpace(grant.Reference) != grant.Reference {
-		if stored, err := b.Grant(s.records(), id); stored == nil {
+		if stored, err := b.Grant(s.State, id); stored == nil {
 			return g, false, cmp.Or[error](err, web.Invalid("reference", "must not begin or end with a space"))
 		}
 	}
@@ -143,13 +143,13 @@ func (s *Service) Grant(ctx context.Context, by Caller, b *quota.Balance, in *Ne
 	if err != nil {
 		return g, false, err
 	}
-	stored, err := b.Grant(s.records(), id)
+	stored, err := b.Grant(s.State, id)
 	if stored == nil {
 		return g, false, cmp.Or[error](err, web.NotFound())
 	}
 	g = showGrant(stored)
 	if g.Amount < 0 {
-		entry, err := quota.Read[quota.Entry](s.records(), quota.GrantKey(b.Name.ID(), id))
+		entry, err := quota.Read[quota.Entry](s.State, quota.GrantKey(b.Name.ID(), id))
 		if err != nil {
 			return g, false, err
 		}

@@ -21,7 +21,7 @@ var errOutdated = errors.New("the command's dates do not fit the log's time")
 
 // proposer returns the dates for one attempt. again is as for quota.NewProposer.
 func (s *Service) proposer(again bool) (quota.Proposer, error) {
-	return quota.NewProposer(s.records().Quota, s.Clock().UnixMilli(), again)
+	return quota.NewProposer(s.State.Quota, s.Clock().UnixMilli(), again)
 }
 
 // withDates repeats an attempt while the log finds its dates, or its plan for a refill, out of date. At the end of a period, the

@@ -219,7 +219,7 @@ func (s *Service) findHold(text string) (quota.HoldID, *quota.Hold, error) {
 		return id, nil, web.NotFound()
 	}
 	h, err := cluster.Found(s.Cluster, func() (*quota.Hold, error) {
-		h, err := quota.Read[quota.Hold](s.records(), quota.HoldKey(id))
+		h, err := quota.Read[quota.Hold](s.State, quota.HoldKey(id))
 		if err != nil || h.Organization == "" {
 			return nil, err
 		}

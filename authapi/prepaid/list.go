@@ -56,7 +56,7 @@ func (s *Service) Known(id quota.ID) (*Balance, error) {
 	if r == nil {
 		return nil, err
 	}
-	book, err := quota.Read[quota.Book](s.records(), quota.BookKey())
+	book, err := quota.Read[quota.Book](s.State, quota.BookKey())
 	if err != nil {
 		return nil, err
 	}
@@ -103,7 +103,7 @@ func (s *Service) search(filter quota.BalanceName, after string, limit int) (nam
 		return nil, "", errCursor
 	}
 	searched := 0
-	err = quota.EachBalance(s.records(), filter.Organization, from, func(n quota.BalanceName) bool {
+	err = quota.EachBalance(s.State, filter.Organization, from, func(n quota.BalanceName) bool {
 		sameSubject := n.By == filter.By && n.Subject == filter.Subject
 		subjectFits := filter.By == "" || sameSubject
 		policyFits := filter.Policy == "" || n.Policy == filter.Policy

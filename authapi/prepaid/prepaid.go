@@ -18,12 +18,11 @@ import (
 	"sluice/authapi/policy"
 	"sluice/authapi/usage/meter"
 	"sluice/authapi/web"
-	"sluice/limiter"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
 
-// Service reads and changes balances. All fields but Nodes are required. It is safe for concurrent use.
+// Service reads and changes balances. All fields are required. It is safe for concurrent use.
 type Service struct {
 	State         cluster.State
 	Cluster       *cluster.Client
@@ -34,7 +33,7 @@ type Service struct {
 	Meter         *meter.Meter
 	MaxUsageRows  int64 // see state.AddUsage.MaxRows
 	Clock         cluster.Clock
-	Nodes         Nodes // nil if this server is alone
+	Nodes         Nodes
 }
 
 // Nodes asks the members of the cluster for the counts that they have not reported yet.
@@ -43,22 +42,8 @@ type Nodes interface {
 	Views(ctx context.Context, id quota.ID) (views []quota.View, all bool)
 }
 
-// noRecords stands in for the State of an embedding program that keeps no balances.
-type noRecords struct{}
-
-func (noRecords) Quota([]byte) ([]byte, error) { return nil, nil }
-
-func (noRecords) EachQuota(_, _ []byte, _ func(_, _ []byte) (bool, error)) error { return nil }
-
-func (s *Service) records() quota.Reader {
-	if r, ok := s.State.(quota.Reader); ok {
-		return r
-	}
-	return noRecords{}
-}
-
 func (s *Service) record(id quota.ID) (*quota.Record, error) {
-	r, err := quota.Read[quota.Record](s.records(), quota.RecordKey(id))
+	r, err := quota.Read[quota.Record](s.State, quota.RecordKey(id))
 	if err != nil || r.Balance == nil {
 		return nil, err
 	}
@@ -85,7 +70,7 @@ func (s *Service) Get(ctx context.Context, name quota.BalanceName) (Balance, err
 
 // GetByID is Get for a balance of which only the ID is known.
 func (s *Service) GetByID(ctx context.Context, id quota.ID) (Balance, error) {
-	views, all := s.Views(ctx, id)
+	views, all := s.Nodes.Views(ctx, id)
 	if len(views) == 0 {
 		return Balance{}, state.ErrUnavailable
 	}
@@ -96,19 +81,6 @@ func (s *Service) GetByID(ctx context.Context, id quota.ID) (Balance, error) {
 	b := showBalance(s.Settings.Live().Names, &newest.Record, &newest.Book, s.Clock().UnixMilli(), views)
 	b.Complete = b.Complete && all
 	return b, nil
-}
-
-// Views is [Nodes.Views] for a balance or slots. It also works on a server that is alone.
-func (s *Service) Views(ctx context.Context, id quota.ID) (views []quota.View, all bool) {
-	if s.Nodes != nil {
-		return s.Nodes.Views(ctx, id)
-	}
-	if l := policy.LimiterOf(s.Limits); l != nil {
-		if v := l.QuotaLog().Explain(id, limiter.BucketID{}, limiter.Rule{}); v != nil {
-			return []quota.View{*v}, true
-		}
-	}
-	return nil, false
 }
 
 // Entries returns a page of a balance's history, the newest entry first.
@@ -123,7 +95,7 @@ func (s *Service) Entries(ctx context.Context, b *quota.Balance, after string, l
 			_, _ = s.propose(ctx, p, state.Actor{Operator: true}, b, quota.BalanceChange{})
 		}
 	}
-	entries, err := b.Entries(s.records(), before, limit+1)
+	entries, err := b.Entries(s.State, before, limit+1)
 	if len(entries) > limit {
 		entries = entries[:limit]
 		next = strconv.FormatUint(entries[limit-1].Number, 10)

@@ -86,7 +86,7 @@ func (s *Service) followOwner(ctx context.Context, name quota.BalanceName) (err 
 func (s *Service) withBalance(ctx context.Context, name quota.BalanceName, attempt func(quota.Proposer, *quota.Balance, calendar.Billing) error) error {
 	return s.withDates(ctx, func(p quota.Proposer) error {
 		var owner *state.Owner
-		r, err := quota.Read[quota.Record](s.records(), quota.RecordKey(name.ID()))
+		r, err := quota.Read[quota.Record](s.State, quota.RecordKey(name.ID()))
 		if err == nil && name.By == quota.ByOwner {
 			owner, err = cluster.OwnerOf(s.State, name.Organization, name.Subject)
 		}

@@ -28,9 +28,9 @@ func (s *Service) refund(ctx context.Context, by Caller, name quota.BalanceName,
 		if b == nil {
 			return web.NotFound()
 		}
-		plan, err := b.PlanRefund(s.records(), payment)
+		plan, err := b.PlanRefund(s.State, payment)
 		// The reference is read last, so that it is found if the plan has seen its refund.
-		first, readErr := quota.Read[quota.Entry](s.records(), quota.GrantKey(name.ID(), id))
+		first, readErr := quota.Read[quota.Entry](s.State, quota.GrantKey(name.ID(), id))
 		if readErr != nil || b.Has(first) {
 			done = first
 			return cmp.Or(readErr, checkRepeat(first, payment, asked))
@@ -50,7 +50,7 @@ func (s *Service) refund(ctx context.Context, by Caller, name quota.BalanceName,
 			return err
 		}
 		created = outcome == quota.Done
-		done, err = quota.Read[quota.Entry](s.records(), quota.GrantKey(name.ID(), id))
+		done, err = quota.Read[quota.Entry](s.State, quota.GrantKey(name.ID(), id))
 		return err
 	})
 	if err != nil {

@@ -36,7 +36,7 @@ func (s *Service) spendChecks(set *policy.Set, slots []checkSlot) (covered bool,
 			continue
 		}
 		uncovered := slot.policy.IsBalance() && s.limits.Peek(slot.charge).Reason == limiter.ReasonBalance
-		if slot.verdict = policy.Spend(s.limits, slot.charge); uncovered && slot.verdict.Outcome == limiter.Admitted {
+		if slot.verdict = s.limits.Spend(slot.charge); uncovered && slot.verdict.Outcome == limiter.Admitted {
 			slot.verdict.Outcome, slot.verdict.Reason = limiter.Refused, limiter.ReasonBalance // a missing balance shows no debt
 		}
 		set.Count(slot.policy, &slot.charge.Bucket, &slot.verdict, slot.verdict.Outcome)
@@ -107,7 +107,7 @@ func (s *Service) chargeLate(statuses []DescriptorStatus, whole limiter.Outcome)
 		case whole == limiter.Admitted && !refused, whole != limiter.Admitted && !late && st.policy.Charge != policy.ChargeAfter:
 			continue
 		}
-		st.Verdict = policy.Spend(s.limits, st.charge(st.cost))
+		st.Verdict = s.limits.Spend(st.charge(st.cost))
 		if refused && !policy.Never(st.Rule, st.cost) && policy.Postponed(&st.Verdict) == "" {
 			st.Verdict = s.limits.Peek(st.charge(st.cost)) // for the time when the same hits pass
 		}

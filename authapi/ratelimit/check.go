@@ -267,7 +267,7 @@ func (r *checkBuffers) bill(limits policy.Limits, later *policy.Undelivered, all
 		case later != nil:
 			later.Add(c)
 		default:
-			policy.Settle(limits, c, c.Cost)
+			limits.Settle(c, c.Cost)
 		}
 	}
 }

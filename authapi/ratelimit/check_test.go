@@ -12,6 +12,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
@@ -454,7 +455,7 @@ func TestCheck_OverTheLimiter(t *testing.T) {
 
 func TestCheck_ChargeAfter(t *testing.T) {
 	t.Parallel()
-	var l *limiter.Limiter
+	var l *authtest.Real
 	e, key := newChecks(t, func(c *authapi.Config) {
 		l = apitest.UseLog(t, c)
 		c.Limits = l

@@ -91,7 +91,7 @@ func TestQuota_PostponedIsNotUsedUp(t *testing.T) {
 }
 
 // roomless has no room for quotas with a limit of 7, nor for debts with a limit of 8.
-type roomless struct{ *limiter.Limiter }
+type roomless struct{ *authtest.Real }
 
 func (l roomless) Prepare(c limiter.Charge) limiter.Verdict {
 	if c.Rule.Limit == 7 {
@@ -100,7 +100,7 @@ func (l roomless) Prepare(c limiter.Charge) limiter.Verdict {
 	if c.Rule.Limit == 8 {
 		return limiter.Verdict{Outcome: limiter.Refused, Reason: limiter.ReasonDebt, RetryAfter: 1}
 	}
-	return l.Limiter.Prepare(c)
+	return l.Real.Prepare(c)
 }
 
 func TestCheckMany_WithoutRoomChargesNothing(t *testing.T) {

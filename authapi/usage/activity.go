@@ -101,9 +101,6 @@ func (s *Service) LastDay(ctx context.Context, org, owner string) (Row, error) {
 
 // lastDay returns the sums by owner of this hour and the 24 before it. owner is "" for all.
 func (s *Service) lastDay(ctx context.Context, org, owner string) (map[string]*Group, error) {
-	if s.cfg.Table == nil {
-		return nil, state.ErrUnavailable
-	}
 	hour := s.cfg.Zone.HourStart(s.cfg.Clock().Unix())
 	q := query{organization: org, owner: owner, by: byOwner, span: span{since: hour - daySeconds, until: hour + hourSeconds}}
 	sums := newSums("", math.MaxInt)

@@ -26,9 +26,6 @@ const (
 
 // gaps returns the gaps in an organization's usage between two times, together with more. The result is never nil.
 func (s *Service) gaps(organization string, since, until time.Time, more ...state.UsageGap) ([]Gap, error) {
-	if s.cfg.Table == nil {
-		return nil, state.ErrUnavailable
-	}
 	departed, err := s.departed() // first, so that a gap that is stored meanwhile is not missed
 	if err != nil {
 		return nil, err

@@ -14,8 +14,8 @@ const keysTimeout = 500 * time.Millisecond
 // OfKeys returns the uses of keys in the order of the ids: what the state has, and what the members have not sent yet. A member
 // that does not answer is left out. The only errors are those of the store.
 func (s *Service) OfKeys(ids []string) ([]state.KeyUsage, error) {
-	if len(ids) == 0 || s.cfg.recordsUses() {
-		return s.cfg.State.KeyUsage(ids...)
+	if len(ids) == 0 {
+		return nil, nil
 	}
 	all := s.unsentHere(ids)
 	if s.cfg.AskOthers != nil {
@@ -41,21 +41,4 @@ func (s *Service) OfKeys(ids []string) ([]state.KeyUsage, error) {
 func (s *Service) unsentHere(ids []string) Answer {
 	unsent := s.cfg.Meter.Unsent(ids) // first, so that the index covers whatever is missing here
 	return Answer{Unsent: unsent, SentIndex: s.uploader.usesIndex.Load()}
-}
-
-// recordsUses reports whether readers of keys see only the state. The uses must then reach it within a minute.
-func (c *Config) recordsUses() bool {
-	return c.Table == nil
-}
-
-// FlushUses takes the place of [Service.Run] and [Service.Flush] in a server that keeps no usage. Call it about once a second,
-// and with all at the end.
-func (s *Service) FlushUses(ctx context.Context, all bool) {
-	how := s.uploader.onSchedule
-	if all {
-		how = s.uploader.all
-	}
-	if err := s.uploader.send(ctx, how); err != nil {
-		s.cfg.Logger.Debug("uses of keys not recorded yet", "error", err)
-	}
 }

@@ -117,19 +117,3 @@ func TestOfKeys_AfterTheClockWasAhead(t *testing.T) {
 		}
 	}
 }
-
-func TestFlushUses_AServerWithoutUsageRecordsWhenItStops(t *testing.T) {
-	t.Parallel()
-	k := startWithKey(t, func(cfg *authapi.Config) { cfg.Usage = usage.Settings{} })
-	for range 3 {
-		k.use("192.0.2.1")
-	}
-	k.Client.CloseIdleConnections()
-	if err := k.Server.Shutdown(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	extent, _ := k.Cluster.UsageExtent()
-	if got, _ := k.Cluster.KeyUsage(k.id); got[0].Count != 3 || got[0].LastIP != "192.0.2.1" || extent.Bytes != 0 {
-		t.Errorf("the state has %+v, and %d bytes of usage", got[0], extent.Bytes)
-	}
-}

@@ -63,9 +63,6 @@ func (s *Service) Answer(ctx context.Context, q Question) Answer {
 
 // ask returns the answers of all members, nil for each that gave none.
 func (s *Service) ask(ctx context.Context, q Question) ([]*Answer, error) {
-	if s.cfg.Table == nil {
-		return nil, state.ErrUnavailable
-	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	own := make(chan *Answer, 1)

@@ -58,10 +58,8 @@ func (u *uploader) send(ctx context.Context, how sender) error {
 	}
 	now := u.cfg.Clock()
 	propose := func(cmd state.Command) (state.Result, error) { return u.propose(ctx, cmd) }
-	if u.cfg.Table != nil { // first, so that no report looks complete without its gaps
-		if err := u.cfg.Meter.SendGaps(propose); err != nil {
-			return err
-		}
+	if err := u.cfg.Meter.SendGaps(propose); err != nil { // first, so that no report looks complete without its gaps
+		return err
 	}
 	if backlog := u.cfg.Meter.Backlog(); backlog.Entries > 0 {
 		u.complete.Store(backlog.Oldest.UnixMilli())
@@ -104,13 +102,6 @@ func (u *uploader) onSchedule(entries int, propose meter.Propose) error {
 	m, s, now := u.cfg.Meter, &u.schedule, time.Now()
 	switch {
 	case !u.cfg.Cluster.Fresh():
-		return nil
-	case u.cfg.recordsUses():
-		late := now.Sub(s.Opened) >= min(meter.Delay(entries), recordLatest)
-		filling := m.Bytes() >= meter.CloseBytes
-		if late || filling {
-			return u.all(entries, propose)
-		}
 		return nil
 	case s.Spread == 0: // no closed batch is being sent
 		phase, err := u.phase()

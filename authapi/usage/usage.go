@@ -62,10 +62,9 @@ type Table interface {
 	KeyUsageWith(unsent []state.AddKeyUses, now int64, ids []string) (list []state.KeyUsage, index uint64, err error)
 }
 
-// Settings connect usage to a node. Without a Table only the uses of keys are kept, and reports are unavailable.
+// Settings connect usage to a node.
 type Settings struct {
-	// Meter and Table are set together. The caller runs [Service.Run], and closes the meter. A server without them uses
-	// [meter.ForUses] and [Service.FlushUses].
+	// Meter and Table are required. The caller runs [Service.Run], and closes the meter.
 	Meter *meter.Meter
 	Table Table
 	Node  string // this node's id; "": its progress is not recorded

@@ -4,11 +4,8 @@ import (
 	"context"
 
 	"sluice/authapi/policy"
-	"sluice/authapi/prepaid"
 	"sluice/limiter/quota"
 )
-
-var _ prepaid.Nodes = (*Inquiry)(nil)
 
 // Views implements [prepaid.Nodes].
 func (a *Inquiry) Views(ctx context.Context, id quota.ID) (views []quota.View, all bool) {

@@ -19,7 +19,7 @@ func (a *Inquiry) serveRefusing(context.Context, string, struct{}) (refusingRepl
 	return refusingReply{Refuses: a.refuses()}, nil
 }
 
-// Refusing implements [sluice/authapi/explain.Availability].
+// Refusing implements [sluice/authapi/explain.Nodes].
 func (a *Inquiry) Refusing(ctx context.Context) (refusing []string) {
 	names := a.membership.NodeNames()
 	for _, reply := range peer.AskAll(ctx, a.network.Client(), a.membership.Members(), pathRefusing, struct{}{}, peer.MaxSmallBody, a.serveRefusing) {

@@ -137,7 +137,7 @@ func (a *Inquiry) requests(ctx context.Context, q requestsQuestion) (list admina
 	return list, pages
 }
 
-// Records implements [explain.Recorder].
+// Records implements [explain.Nodes].
 func (a *Inquiry) Records(ctx context.Context, f requestlog.Filter) (found []requestlog.Record, missing []string) {
 	list, _ := a.requests(ctx, requestsQuestion{Filter: f, Limit: explain.MaxRecords})
 	missing = list.MissingNodes

@@ -7,14 +7,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/authapi"
-	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/limiter/quota"
 	"sluice/raftfsm"
 )
 
-// Limits implements authapi.Limits. The limiter opens only once the cluster's secrets are known. Until then, every request is
+// Limits implements policy.Limits. The limiter opens only once the cluster's secrets are known. Until then, every request is
 // undecided.
 type Limits struct {
 	limiter atomic.Pointer[limiter.Limiter]
@@ -40,7 +38,7 @@ func (l *Limits) Set(lim *limiter.Limiter) { l.limiter.Store(lim) }
 // Limiter returns the limiter, or nil before it is open.
 func (l *Limits) Limiter() *limiter.Limiter { return l.limiter.Load() }
 
-// Bucket implements authapi.Limits. Without a limiter it returns the zero id, for which Take and Peek are always undecided.
+// Bucket implements policy.Limits. Without a limiter it returns the zero id, for which Take and Peek are always undecided.
 func (l *Limits) Bucket(policy string, rule limiter.Rule, subject []byte) limiter.BucketID {
 	if lim := l.limiter.Load(); lim != nil {
 		return lim.Bucket(policy, rule, subject)
@@ -48,7 +46,7 @@ func (l *Limits) Bucket(policy string, rule limiter.Rule, subject []byte) limite
 	return limiter.BucketID{}
 }
 
-// Take implements authapi.Limits.
+// Take implements policy.Limits.
 func (l *Limits) Take(charges []limiter.Charge, verdicts []limiter.Verdict) limiter.Outcome {
 	lim, ok := l.decidable(charges)
 	if ok {
@@ -100,7 +98,7 @@ func (l *Limits) undecidedAll(charges []limiter.Charge, verdicts []limiter.Verdi
 	return limiter.Undecided
 }
 
-// TryTake implements authapi.Limits.
+// TryTake implements policy.Limits.
 func (l *Limits) TryTake(charges []limiter.Charge, verdicts []limiter.Verdict) (limiter.Outcome, bool) {
 	lim, ok := l.decidable(charges)
 	if ok {
@@ -111,7 +109,7 @@ func (l *Limits) TryTake(charges []limiter.Charge, verdicts []limiter.Verdict) (
 	return l.undecidedAll(charges, verdicts), false
 }
 
-// Peek implements authapi.Limits.
+// Peek implements policy.Limits.
 func (l *Limits) Peek(charge limiter.Charge) limiter.Verdict {
 	lim := l.limiter.Load()
 	if lim == nil || charge.Bucket == (limiter.BucketID{}) {
@@ -153,12 +151,7 @@ func (l *Limits) Debts() []limiter.Charge {
 	return nil
 }
 
-var (
-	_ authapi.Spender = (*Limits)(nil)
-	_ policy.Settler  = (*Limits)(nil)
-)
-
-// QuotaRules implements policy.QuotaFinder. If the state cannot be read, it returns what it has found so far.
+// QuotaRules implements policy.Limits. If the state cannot be read, it returns what it has found so far.
 func (l *Limits) QuotaRules(like limiter.QuotaID) (rules []limiter.Rule) {
 	const most = 32 // the callers of the check API choose their windows
 	_ = l.fsm.View().EachQuota(quota.SubjectKey(like), nil, func(key, value []byte) (bool, error) {
@@ -171,9 +164,7 @@ func (l *Limits) QuotaRules(like limiter.QuotaID) (rules []limiter.Rule) {
 	return rules
 }
 
-var _ policy.QuotaFinder = (*Limits)(nil)
-
-// Refund implements authapi.Limits.
+// Refund implements policy.Limits.
 func (l *Limits) Refund(charges []limiter.Charge) {
 	if lim := l.limiter.Load(); lim != nil {
 		lim.Refund(charges)

@@ -3,14 +3,11 @@ package limits
 import (
 	"context"
 
-	"sluice/authapi/usage/period"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
 
-var _ period.Source = (*Limits)(nil)
-
-// Recount implements period.Source.
+// Recount implements policy.Limits.
 func (l *Limits) Recount(ctx context.Context) (mark uint64, err error) {
 	lim := l.limiter.Load()
 	if lim == nil || lim.Quotas() == nil {
@@ -19,12 +16,12 @@ func (l *Limits) Recount(ctx context.Context) (mark uint64, err error) {
 	return lim.QuotaLog().RecountSoon(ctx), nil
 }
 
-// IndexedQuotas implements period.Source.
+// IndexedQuotas implements policy.Limits.
 func (l *Limits) IndexedQuotas(prefix, from []byte, limit int) ([]quota.Indexed, error) {
 	return l.fsm.View().IndexedQuotas(prefix, from, limit)
 }
 
-// QuotaHistory implements period.Source.
+// QuotaHistory implements policy.Limits.
 func (l *Limits) QuotaHistory(id quota.ID) (*quota.History, error) {
 	return l.fsm.View().QuotaHistory(id)
 }

@@ -27,15 +27,6 @@ type passwordHash interface {
 	work() hashWork
 }
 
-// KeyWorker is an optional extension of HashWorker for the algorithms of imported hashes.
-type KeyWorker interface {
-	// PBKDF2 is crypto/pbkdf2.Key with SHA-1, SHA-256 or SHA-512: digest is the size of its hash, which is the length of the
-	// key too.
-	PBKDF2(password, salt []byte, iterations uint32, digest uint8) ([]byte, error)
-	// Scrypt is scrypt.Key.
-	Scrypt(password, salt []byte, n, r uint32, p, length uint8) ([]byte, error)
-}
-
 // readHash parses a stored hash.
 func readHash(encoded string) (passwordHash, error) {
 	switch {
@@ -152,8 +143,8 @@ func (h pbkdf2Hash) work() (w hashWork) {
 // pbkdf2 computes the first block of a key. The caller holds a slot.
 func (p *Hasher) pbkdf2(digest int, iterations uint32, salt []byte, password string) ([]byte, error) {
 	d := digests[digest]
-	if worker, ok := p.elsewhere.(KeyWorker); ok {
-		if key, err := worker.PBKDF2([]byte(password), salt, iterations, uint8(d.size)); err == nil {
+	if p.elsewhere != nil {
+		if key, err := p.elsewhere.PBKDF2([]byte(password), salt, iterations, uint8(d.size)); err == nil {
 			return key, nil
 		}
 	}
@@ -231,8 +222,8 @@ func (h scryptHash) work() hashWork {
 
 // scrypt computes a key. The caller holds a slot.
 func (p *Hasher) scrypt(n, r uint32, parallelism uint8, salt []byte, password string, length int) ([]byte, error) {
-	if worker, ok := p.elsewhere.(KeyWorker); ok {
-		if key, err := worker.Scrypt([]byte(password), salt, n, r, parallelism, uint8(length)); err == nil {
+	if p.elsewhere != nil {
+		if key, err := p.elsewhere.Scrypt([]byte(password), salt, n, r, parallelism, uint8(length)); err == nil {
 			return key, nil
 		}
 	}

@@ -107,6 +107,11 @@ type HashWorker interface {
 	Argon2id(password, salt []byte, iterations, memoryKiB uint32, parallelism, length uint8) ([]byte, error)
 	// Bcrypt reports whether a well-formed bcrypt hash was made of password.
 	Bcrypt(hash, password []byte) (bool, error)
+	// PBKDF2 is crypto/pbkdf2.Key with SHA-1, SHA-256 or SHA-512: digest is the size of its hash, which is the length of the
+	// key too.
+	PBKDF2(password, salt []byte, iterations uint32, digest uint8) ([]byte, error)
+	// Scrypt is scrypt.Key.
+	Scrypt(password, salt []byte, n, r uint32, p, length uint8) ([]byte, error)
 }
 
 // HashesAtOnce returns how many hashes a node computes at a time: cfg.Workers, if set. Otherwise it is half the cores or as

@@ -7,12 +7,15 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"sluice/authapi/policy"
 	"sluice/limiter"
 )
 
 // Limits is a limiter of one node: it counts what each bucket admitted in the present window, whatever the algorithm.
 // Safe for concurrent use.
 type Limits struct {
+	policy.Unspent // it has no debts and no quotas
+
 	clock *Clock
 	seed  maphash.Seed
 	// Undecided makes every decision limiter.Undecided, as on a node whose horizon has passed.
@@ -34,7 +37,7 @@ func NewLimits(clock *Clock) *Limits {
 	return &Limits{clock: clock, seed: maphash.MakeSeed(), used: map[limiter.BucketID]counter{}}
 }
 
-// Bucket implements authapi.Limits.
+// Bucket implements policy.Limits.
 func (l *Limits) Bucket(policy string, rule limiter.Rule, subject []byte) limiter.BucketID {
 	var h maphash.Hash
 	h.SetSeed(l.seed)
@@ -50,7 +53,7 @@ func (l *Limits) Bucket(policy string, rule limiter.Rule, subject []byte) limite
 	return id
 }
 
-// Take implements authapi.Limits.
+// Take implements policy.Limits.
 func (l *Limits) Take(charges []limiter.Charge, verdicts []limiter.Verdict) limiter.Outcome {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -77,7 +80,7 @@ func (l *Limits) Take(charges []limiter.Charge, verdicts []limiter.Verdict) limi
 	return outcome
 }
 
-// TryTake implements authapi.Limits.
+// TryTake implements policy.Limits.
 func (l *Limits) TryTake(charges []limiter.Charge, verdicts []limiter.Verdict) (limiter.Outcome, bool) {
 	if l.WouldWait.Load() {
 		return limiter.Refused, true
@@ -85,14 +88,14 @@ func (l *Limits) TryTake(charges []limiter.Charge, verdicts []limiter.Verdict) (
 	return l.Take(charges, verdicts), false
 }
 
-// Peek implements authapi.Limits.
+// Peek implements policy.Limits.
 func (l *Limits) Peek(c limiter.Charge) limiter.Verdict {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.verdictLocked(c)
 }
 
-// Refund implements authapi.Limits.
+// Refund implements policy.Limits.
 func (l *Limits) Refund(charges []limiter.Charge) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -101,6 +104,29 @@ func (l *Limits) Refund(charges []limiter.Charge) {
 		u.units = max(u.units-c.Cost, 0)
 		l.used[c.Bucket] = u
 		l.refunds += c.Cost
+	}
+}
+
+// Spend implements policy.Limits. It spends what is left, and keeps no debt.
+func (l *Limits) Spend(c limiter.Charge) limiter.Verdict {
+	v := make([]limiter.Verdict, 2)
+	if l.Take([]limiter.Charge{c}, v[:1]) == limiter.Refused && v[0].Remaining > 0 {
+		c.Cost, v[0].Remaining = v[0].Remaining, 0
+		l.Take([]limiter.Charge{c}, v[1:])
+	}
+	return v[0]
+}
+
+// Settle implements policy.Limits.
+func (l *Limits) Settle(paid *limiter.Charge, cost int64) {
+	rest := *paid
+	rest.Cost = cost - paid.Cost
+	if cost < paid.Cost {
+		l.Refund([]limiter.Charge{*paid})
+		rest.Cost = cost
+	}
+	if rest.Cost > 0 {
+		l.Spend(rest)
 	}
 }
 

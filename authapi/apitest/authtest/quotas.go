@@ -11,7 +11,7 @@ import (
 
 // Quotas is a real limiter whose quotas always have to wait for the log. Rates pass through. It is safe for concurrent use.
 type Quotas struct {
-	*limiter.Limiter
+	*Real
 	// Refuse is a limiter.Reason. Unless it is 0, every quota refuses with it, although the quota may have units.
 	Refuse atomic.Uint32
 
@@ -49,25 +49,25 @@ func (q *Quotas) committed() bool {
 
 func isQuota(c limiter.Charge) bool { return !c.Quota.IsZero() }
 
-// TryTake implements authapi.Limits.
+// TryTake implements policy.Limits.
 func (q *Quotas) TryTake(charges []limiter.Charge, verdicts []limiter.Verdict) (limiter.Outcome, bool) {
 	if slices.ContainsFunc(charges, isQuota) {
 		return limiter.Refused, true
 	}
-	return q.Limiter.TryTake(charges, verdicts)
+	return q.Real.TryTake(charges, verdicts)
 }
 
-// Take implements authapi.Limits.
+// Take implements policy.Limits.
 func (q *Quotas) Take(charges []limiter.Charge, verdicts []limiter.Verdict) limiter.Outcome {
 	if !slices.ContainsFunc(charges, isQuota) {
-		return q.Limiter.Take(charges, verdicts)
+		return q.Real.Take(charges, verdicts)
 	}
 	outcome, reason := limiter.Refused, limiter.Reason(q.Refuse.Load())
 	if !q.committed() {
 		outcome, reason = limiter.Undecided, limiter.ReasonDraw
 	}
 	if reason == 0 {
-		return q.Limiter.Take(charges, verdicts)
+		return q.Real.Take(charges, verdicts)
 	}
 	for i, c := range charges {
 		if verdicts[i] = q.Peek(c); isQuota(c) {

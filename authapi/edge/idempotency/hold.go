@@ -23,8 +23,7 @@ type Hold struct {
 // DoHold is Do for a hold, whose command stores the claim if it succeeds. So a refused request writes nothing for its key. If the
 // node fails before it has stored the response, a retry gets the hold and stores its own response.
 func (s *Store) DoHold(c *edge.Call, log *cluster.Client, body []byte, hold Hold) error {
-	index, ok := s.state.(cluster.AnswerIndex)
-	if !ok || len(c.Header.Values(header.IdempotencyKey)) == 0 {
+	if len(c.Header.Values(header.IdempotencyKey)) == 0 {
 		return s.Do(c, log, body, func() error { return hold.Open(nil) })
 	}
 	once, err := s.begin(c, func() ([]byte, error) { return body, nil })
@@ -36,9 +35,9 @@ func (s *Store) DoHold(c *edge.Call, log *cluster.Client, body []byte, hold Hold
 	if err != nil {
 		return err
 	}
-	call := holdCall{Once: &once, Hold: hold, log: log, index: index}
+	call := holdCall{Once: &once, Hold: hold, log: log}
 	var failure error
-	switch stored, err := index.Answer(claim.Scope); {
+	switch stored, err := s.state.Answer(claim.Scope); {
 	case err != nil:
 		return err
 	case stored == nil:
@@ -59,8 +58,7 @@ func (s *Store) DoHold(c *edge.Call, log *cluster.Client, body []byte, hold Hold
 type holdCall struct {
 	*Once
 	Hold
-	log   *cluster.Client
-	index cluster.AnswerIndex
+	log *cluster.Client
 }
 
 // afterFailure returns failure, unless the request turns out to be a repetition. This node may not have known that, because another node
@@ -72,7 +70,7 @@ func (h *holdCall) afterFailure(claim *state.Idempotency, failure error) error {
 			return err
 		}
 	}
-	switch stored, err := h.index.Answer(claim.Scope); {
+	switch stored, err := h.store.state.Answer(claim.Scope); {
 	case err != nil:
 		return err
 	case stored == nil:
@@ -90,12 +88,8 @@ func (h *holdCall) afterFailure(claim *state.Idempotency, failure error) error {
 // complete responds with the hold that another call's claim names. It responds only once the log has stored the response, because
 // until then the other call's node may release the hold.
 func (h *holdCall) complete(claim *state.Idempotency) error {
-	records, ok := h.store.state.(quota.Reader)
-	if !ok {
-		return h.repeat(claim)
-	}
 	id := quota.HoldID(claim.Hold)
-	hold, err := quota.Read[quota.Hold](records, quota.HoldKey(id))
+	hold, err := quota.Read[quota.Hold](h.store.state, quota.HoldKey(id))
 	if err != nil {
 		return err
 	}
@@ -119,7 +113,7 @@ func (h *holdCall) complete(claim *state.Idempotency) error {
 		return err
 	}
 	// Another call has ended the claim first, or the hold has just ended.
-	stored, err := h.index.Answer(claim.Scope)
+	stored, err := h.store.state.Answer(claim.Scope)
 	if stored == nil {
 		return cmp.Or[error](err, errIdempotencyInFlight) // the next retry opens another hold
 	}

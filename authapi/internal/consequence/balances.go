@@ -7,11 +7,7 @@ import (
 
 // readBalance returns a balance, or nil if there is none.
 func (c *comparison) readBalance(name quota.BalanceName) *quota.Balance {
-	records, ok := c.from.(quota.Reader)
-	if !ok {
-		return nil
-	}
-	r, err := quota.Read[quota.Record](records, quota.RecordKey(name.ID()))
+	r, err := quota.Read[quota.Record](c.from, quota.RecordKey(name.ID()))
 	if err != nil {
 		return nil
 	}

@@ -9,11 +9,7 @@ import (
 
 // blocks returns the blocks in force, by network.
 func (c *comparison) blocks() map[netip.Prefix]state.Block {
-	source, ok := c.from.(interface{ Blocks() ([]state.Block, error) })
-	if !ok {
-		return nil
-	}
-	list, _ := source.Blocks() // at most state.MaxListedBlocks
+	list, _ := c.from.Blocks() // at most state.MaxListedBlocks
 	inForce := map[netip.Prefix]state.Block{}
 	for _, b := range list {
 		if network, err := netip.ParsePrefix(b.Network); err == nil && b.HoldsAt(c.now.UnixMilli()) {

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/organization"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
@@ -24,27 +23,18 @@ type ownerState struct {
 	revokedKeys bool
 }
 
-// undoableKeys is an optional part of a cluster.State.
-type undoableKeys interface {
-	HasUndoableKeys(organizationID, owner string) (bool, error)
-}
-
 func (c *comparison) readOwner(org, id string) (o ownerState, ok bool) {
-	records, ok := c.from.(cluster.OwnerRecords)
-	if !ok {
-		return o, false
-	}
-	record, err := records.Owner(org, id)
+	record, err := c.from.Owner(org, id)
 	if err != nil {
 		return o, false
 	}
 	if record != nil && !record.Deleted() {
 		o.record = record
 	}
-	keys, err := records.KeysOfOwner(org, id, "", 2)
+	keys, err := c.from.KeysOfOwner(org, id, "", 2)
 	o.keys = len(keys)
-	if index, ok := c.from.(undoableKeys); ok && o.keys == 0 && err == nil {
-		o.revokedKeys, err = index.HasUndoableKeys(org, id)
+	if o.keys == 0 && err == nil {
+		o.revokedKeys, err = c.from.HasUndoableKeys(org, id)
 	}
 	return o, err == nil
 }
@@ -126,10 +116,7 @@ func (c *comparison) compareOwners(org *state.Organization, id string, old, chan
 	if source == "" {
 		return
 	}
-	var keys []state.APIKey
-	if index, ok := c.from.(cluster.OwnerIndex); ok {
-		keys, _ = index.KeysOfOwner(org.ID, id, "", maxReviewed)
-	}
+	keys, _ := c.from.KeysOfOwner(org.ID, id, "", maxReviewed)
 	c.warnOfOwnLimits(id, source, org, keys, func(*state.APIKey) bool { return true })
 	if after.Plan == before.Plan {
 		return
@@ -221,12 +208,8 @@ func (c *comparison) ofOrganization(id string) func() {
 
 // warnOfOwnersTerms names the owners whose plans and overrides apply only while their organization is a seller.
 func (c *comparison) warnOfOwnersTerms(org *state.Organization) {
-	records, ok := c.from.(cluster.OwnerRecords)
-	if !ok {
-		return
-	}
 	hasTerms := func(o *state.Owner) bool { return cmp.Or(o.Plan, string(o.Overrides)) != "" }
-	owners, next, _ := records.Owners(org.ID, "", maxReviewed, maxReviewed, hasTerms)
+	owners, next, _ := c.from.Owners(org.ID, "", maxReviewed, maxReviewed, hasTerms)
 	if len(owners) == 0 {
 		return
 	}

@@ -37,7 +37,7 @@ func (d *Draft) Write(r *Request) {
 	d.end = m.cellEnd(secondsOf(d.began), r.TimeZone)
 	s.running[d.end]++
 	d.written = true
-	if s.parts != nil && m.labeled() && m.Bytes() < CrowdedJournal { // a crowded journal keeps its room for finished requests
+	if s.parts != nil && m.Bytes() < CrowdedJournal { // a crowded journal keeps its room for finished requests
 		d.tail.batch.id = s.batch.id
 		d.tail.batch.id.number = firstDraft + m.drafts.Add(1)
 		m.write(s, &d.tail, new(index), r, hash, d.began)
@@ -69,7 +69,7 @@ func (d *Draft) Commit(r *Request, now time.Time) {
 	defer s.mu.Unlock()
 	d.erase(s)
 	s.recent[hash%recentSets].count(&r.Who, hash, r.Outcome, uint32(secondsOf(now)/60))
-	if !m.labeled() || m.cellEnd(secondsOf(now), r.TimeZone) == d.end {
+	if m.cellEnd(secondsOf(now), r.TimeZone) == d.end {
 		m.writeOrLose(s, r, hash, now)
 		return
 	}

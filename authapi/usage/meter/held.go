@@ -47,7 +47,7 @@ func (h Held) charged() []string {
 // SettledRows returns the usage of a hold's settlement, for state.ChangeHold. It returns nil if there is none.
 func (m *Meter) SettledRows(note []byte, cost int64, now time.Time) []byte {
 	h, ok := ReadHeld(note)
-	if !ok || h.Organization == "" || cost == 0 || !m.labeled() {
+	if !ok || h.Organization == "" || cost == 0 {
 		return nil
 	}
 	l, hour := m.labelsOf(h.Route, h.Tag, h.TimeZone, secondsOf(now))

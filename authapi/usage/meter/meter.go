@@ -62,16 +62,15 @@ const (
 
 // Meter counts requests. It is safe for concurrent use. Lock order: sending -> a shard -> the journal.
 type Meter struct {
-	journal  *journal
-	usesOnly bool // see ForUses
-	seed     maphash.Seed
-	shards   [shards]shard
-	lost     atomic.Uint64
-	damaged  atomic.Uint64
-	status   status
-	zone     Zone
-	shares   [4096]atomic.Int64 // bytes in the open batch, by the hash of their organization
-	drafts   atomic.Uint64      // how many were made
+	journal *journal
+	seed    maphash.Seed
+	shards  [shards]shard
+	lost    atomic.Uint64
+	damaged atomic.Uint64
+	status  status
+	zone    Zone
+	shares  [4096]atomic.Int64 // bytes in the open batch, by the hash of their organization
+	drafts  atomic.Uint64      // how many were made
 
 	sending sync.Mutex // guards what follows
 	open    batchID
@@ -139,16 +138,6 @@ func (m *Meter) dropDrafts() {
 
 // Configure tells the meter where hours begin. Call it before the first request.
 func (m *Meter) Configure(zone Zone) { m.zone = zone }
-
-func (m *Meter) labeled() bool { return !m.usesOnly }
-
-// ForUses returns a meter in memory for a server that keeps no usage. It sends only the uses of keys, as a record for each key.
-// So readers need not ask it for what it has not sent.
-func ForUses(now time.Time) *Meter {
-	m := newMeter(new(journal), now)
-	m.usesOnly = true
-	return m
-}
 
 func newMeter(j *journal, now time.Time) *Meter {
 	m := &Meter{journal: j, seed: maphash.MakeSeed(), closed: j.batches(), open: batchID{uint64(now.Unix()), rand.Uint64(), 1}}

@@ -100,7 +100,6 @@ type writer struct {
 	hash          uint32 // of the subject
 	tenant        uint32
 	seconds, hour int64 // of the request, and the beginning of its hour
-	labeled       bool  // the cluster's level allows labels
 	summed        bool  // an entry is that of state.UsageOther
 }
 
@@ -121,24 +120,21 @@ func appendName(b []byte, hour int64, who *Who, l *labels) []byte {
 
 // write counts a request in a batch, and reports whether all of it had room. The caller holds s.mu.
 func (m *Meter) write(s *shard, t *tail, x *index, r *Request, hash uint32, now time.Time) bool {
-	w := writer{meter: m, tail: t, index: x, buffer: s.name[:0], hash: hash, tenant: r.Tenant, seconds: secondsOf(now), labeled: m.labeled()}
-	w.hour = w.seconds - w.seconds%3600
+	w := writer{meter: m, tail: t, index: x, buffer: s.name[:0], hash: hash, tenant: r.Tenant, seconds: secondsOf(now)}
 	var l labels
-	if w.labeled {
-		l, w.hour = m.labelsOf(r.Route, r.Tag, r.TimeZone, w.seconds)
-		if r.onlyUnits || r.Units != r.usualUnits() { // otherwise one entry counts both the request and its unit
-			l.Measure = state.MeasureRequests
-		}
+	l, w.hour = m.labelsOf(r.Route, r.Tag, r.TimeZone, w.seconds)
+	if r.onlyUnits || r.Units != r.usualUnits() { // otherwise one entry counts both the request and its unit
+		l.Measure = state.MeasureRequests
 	}
 	if r.onlyUnits {
-		return w.labeled && w.addUnits(r, l)
+		return w.addUnits(r, l)
 	}
 	e := w.entry(&r.Who, &l)
 	if e.entry == nil {
 		return false
 	}
 	e.addRequest(r.Outcome)
-	whole := !w.labeled || w.addUnits(r, l)
+	whole := w.addUnits(r, l)
 	if !r.Use.At.IsZero() {
 		if l.Tag != "" { // readers of uses find only the entries without a tag
 			l.Tag = ""
@@ -221,22 +217,14 @@ func (w *writer) entry(who *Who, l *labels) guarded {
 		}
 	}
 	share := w.meter.share(w.tenant, who.Organization)
-	longest := state.MaxUsageName
-	if w.labeled {
-		longest = state.MaxLabeledUsageName
-	}
-	tooLong := len(name) > longest
+	tooLong := len(name) > state.MaxLabeledUsageName
 	overShare := w.meter.Bytes() >= CrowdedJournal && share.Load() >= fairShare
 	needsSum := tooLong || overShare
 	if needsSum && who.Subject != state.UsageOther {
 		// The request loses its detail, but still counts for its organization and under its policy.
 		w.summed = true
 		sum := *l
-		if w.labeled {
-			sum.Route = state.UsageOther
-			sum.Tag = state.UsageOther
-			sum.OwnerDay = 0
-		}
+		sum.Route, sum.Tag, sum.OwnerDay = state.UsageOther, state.UsageOther, 0
 		return w.entry(&Who{who.Organization, state.UsageOther, state.UsageOther}, &sum)
 	}
 	size := guardSize + entrySize(len(name)) + usesSize

@@ -144,10 +144,6 @@ func (m *Meter) release(b batch) {
 }
 
 func (m *Meter) sendUses(b batch, fraction float64, propose Propose) (done bool, err error) {
-	if m.usesOnly {
-		err = m.recordUses(b.id, propose)
-		return err == nil, err
-	}
 	if m.head.rows == nil {
 		m.head.rows = newUpload(m.used(b.id), keyUseRows(m.journal, b.id))
 	}
@@ -155,9 +151,6 @@ func (m *Meter) sendUses(b batch, fraction float64, propose Propose) (done bool,
 }
 
 func (m *Meter) sendCounts(b batch, fraction float64, propose Propose) (done bool, err error) {
-	if m.usesOnly {
-		return true, nil
-	}
 	if m.head.rows == nil {
 		m.dropDamaged(b, m.status.latest(b), false) // the batch may have waited on the disk for a long time
 		m.head.rows = newUpload(m.journal.sorted(b), usageRows(m.journal, b.id))

@@ -9,9 +9,6 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// recordedAtOnce is the number of entries in one state.RecordKeyUse. Each takes about 110 bytes.
-const recordedAtOnce = 400
-
 // Unsent returns the uses of these keys that are still in the journal, as the commands that will carry them. The cluster may
 // have some of them already. Unsent does not wait for a Send that is under way.
 func (m *Meter) Unsent(ids []string) []state.AddKeyUses {
@@ -93,30 +90,4 @@ func keyUseRows(j *journal, id batchID) rowFormat {
 		},
 		command: func(rows []byte) state.Command { return state.AddKeyUses{Run: id.run(), Batch: id.number, Rows: rows} },
 	}
-}
-
-// recordUses moves the uses of a batch into a record for each key, which is all that nodes below level 5 read. The batch may be
-// open. The uses of a command leave the journal only after its answer, so a crash or an unknown outcome may count them twice.
-func (m *Meter) recordUses(id batchID, propose Propose) error {
-	for some := range slices.Chunk(m.used(id), recordedAtOnce) {
-		keys := make([]state.KeyUses, len(some))
-		for i, item := range some {
-			e := m.journal.entry(item.at)
-			s, _ := m.shardOf(maphash.Bytes(m.seed, e.subject()))
-			s.mu.Lock()
-			tally := e.tally()
-			s.mu.Unlock()
-			keys[i] = state.KeyUses{KeyID: string(e.subject()), At: tally.LastAt, Count: int64(tally.Count)}
-			if tally.Address.IsValid() {
-				keys[i].IP = tally.Address.String()
-			}
-		}
-		if _, err := propose(state.RecordKeyUse{Keys: keys}); err != nil {
-			return err
-		}
-		for i, item := range some { // the counts are lowered and not cleared, because new uses may have come meanwhile
-			m.journal.entry(item.at).uses().count().Add(-uint32(keys[i].Count))
-		}
-	}
-	return nil
 }

@@ -57,7 +57,7 @@ func (z Zone) LastMidnight(day int64) uint16 {
 // If the zones differ by a fraction of an hour, each hour therefore has two cells, and the owner takes twice as many rows.
 func (m *Meter) cellOf(at int64, timeZone string) (start int64, day state.OwnerDay) {
 	start = m.zone.HourStart(at)
-	if timeZone == "" || !m.labeled() {
+	if timeZone == "" {
 		return start, 0
 	}
 	zone, err := NewZone(timeZone)

@@ -102,12 +102,12 @@ func (q *Query) covers(until int64) bool {
 
 // List returns a page of periods. It has no row for a period in which nothing is spent or in doubt.
 func List(ctx context.Context, limits policy.Limits, q Query) (*Page, error) {
-	r := newReader(limits)
+	r := &reader{source: limits}
 	page := &Page{Rows: []Row{}}
 	afterKey := q.After[:max(len(q.After)-8, 0)] // without the period: see position
 	from := []byte(max(afterKey, string(q.prefix())))
 	for range maxSteps {
-		indexed, err := r.index(q.prefix(), from, stepQuotas+1)
+		indexed, err := r.source.IndexedQuotas(q.prefix(), from, stepQuotas+1)
 		if err != nil {
 			return nil, err
 		}

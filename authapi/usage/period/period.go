@@ -13,35 +13,14 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Source is an optional part of policy.Limits. Limits without it have no periods.
-type Source interface {
-	// Recount asks all nodes to report their counts, and waits for them until ctx ends. mark is for quota.History.Pending.
-	Recount(ctx context.Context) (mark uint64, err error)
-	// IndexedQuotas and QuotaHistory are those of raftfsm.View.
-	IndexedQuotas(prefix, from []byte, limit int) ([]quota.Indexed, error)
-	QuotaHistory(id quota.ID) (*quota.History, error)
-}
-
 // recountTimeout bounds the wait for a node that does not answer.
 const recountTimeout = 2 * time.Second
 
 // reader reads quotas for one call. It asks for one recount, and only if it reads a history.
 type reader struct {
-	source  Source // may be nil
+	source  policy.Limits
 	counted bool
 	mark    uint64
-}
-
-func newReader(limits policy.Limits) *reader {
-	source, _ := limits.(Source)
-	return &reader{source: source}
-}
-
-func (r *reader) index(prefix, from []byte, limit int) ([]quota.Indexed, error) {
-	if r.source == nil {
-		return nil, nil
-	}
-	return r.source.IndexedQuotas(prefix, from, limit)
 }
 
 func (r *reader) history(ctx context.Context, id quota.ID) (_ *quota.History, err error) {

@@ -49,8 +49,8 @@ func Reschedule(ctx context.Context, limits policy.Limits, set *policy.Set, now 
 	for name, w := range set.OwnerCalendars() { // also the policies that the owner has not used yet
 		find(name, w)
 	}
-	r := newReader(limits)
-	indexed, err := r.index(quota.IndexOf(organization, owner), nil, maxRescheduled+1)
+	r := &reader{source: limits}
+	indexed, err := r.source.IndexedQuotas(quota.IndexOf(organization, owner), nil, maxRescheduled+1)
 	if err != nil {
 		return "", 0, err
 	}

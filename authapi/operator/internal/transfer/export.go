@@ -18,16 +18,9 @@ type Export interface {
 	Organizations(fn func(*state.Organization) error) error
 	Members(fn func(*state.Membership) error) error
 	Keys(fn func(*state.APIKey) error) error
-}
-
-// metadataExport is an Export that can look up the metadata of an organization.
-type metadataExport interface {
-	Metadata(id string) (state.Metadata, error)
-}
-
-// ownerExport is an Export that has the records of owners.
-type ownerExport interface {
 	Owners(fn func(*state.Owner) error) error
+	// Metadata returns that of an organization.
+	Metadata(id string) (state.Metadata, error)
 }
 
 type exportedUser struct {
@@ -106,10 +99,8 @@ func WriteExport(w io.Writer, from Export) error {
 			return nil
 		}
 		e := exportUser(u)
-		if with, ok := from.(metadataExport); ok {
-			if e.Metadata, err = with.Metadata(u.PersonalOrg); err != nil {
-				return err
-			}
+		if e.Metadata, err = from.Metadata(u.PersonalOrg); err != nil {
+			return err
 		}
 		return out.Encode(e)
 	}); err != nil {
@@ -198,11 +189,7 @@ func exportKey(k *state.APIKey) exportedKey {
 
 // writeOwners writes the owners of these organizations, and notes in ended those whose deletion is under way.
 func writeOwners(out *json.Encoder, from Export, orgs map[string]*state.Organization, ended deletions) error {
-	with, ok := from.(ownerExport)
-	if !ok {
-		return nil
-	}
-	return with.Owners(func(o *state.Owner) error {
+	return from.Owners(func(o *state.Owner) error {
 		if o.Revoking {
 			ended.owners[[2]string{o.OrganizationID, o.ID}] = true
 		}

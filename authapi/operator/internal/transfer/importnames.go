@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -105,12 +104,10 @@ func (n *nameClaims) noteBackup(lines []importedRow) error {
 
 // of returns the claims to a name.
 func (n *nameClaims) of(username string) (state.NameClaims, error) {
-	claims, changed := n.changed[username]
-	stored, ok := n.importer.State.(cluster.NameClaims)
-	if changed || !ok {
+	if claims, changed := n.changed[username]; changed {
 		return claims, nil
 	}
-	return stored.NameClaims(username)
+	return n.importer.State.NameClaims(username)
 }
 
 // update applies what was noted. New accounts come first: a line corrects only those of earlier calls.
