@@ -52,7 +52,7 @@ func TestUpgrade_UnknownConditions_Long(t *testing.T) {
 	for name, text := range documents {
 		file, field := filepath.Join(dir, name), `\.`+name+`\b`
 		harness.WriteExample(t, file, text)
-		c.WantFailure(t, 1, needsLevel, "settings", "apply", file, "--yes")
+		c.WantFailure(t, 1, needsLevel, "settings", "apply", file, "--yes", "--prune")
 		c.WantFailure(t, 3, field, "settings", "apply", file, "--yes")
 
 		own := string(harness.ReadFile(t, c.ConfigFile(4)))
@@ -63,15 +63,15 @@ func TestUpgrade_UnknownConditions_Long(t *testing.T) {
 
 	// A backup and settings_file bring them no further, whichever version leads.
 	newer := harness.Control{Cluster: harness.StartInitCluster(t, 1, "SLUICE_SECRETS__KEY_FILE="+filepath.Join(filepath.Dir(c.ConfigFile(1)), "key.secret")), T: t}
-	newer.ApplySettings(t, documents["token_prices"])
+	newer.ApplySettings(t, documents["when"])
 	newer.Run(1, "backup", "--out", backup)
 	newer.End(syscall.SIGTERM, 1)
 	clusterLevel := fmt.Sprint("level ", state.Level) // of a cluster of this version, and of its backups
 	c.WantFailure(t, 1, clusterLevel, "restore", backup, "--force", "--yes-replace", c.ClusterID(1))
 	c.WantFailure(t, 3, clusterLevel, "restore", backup, "--force", "--yes-replace", c.ClusterID(1))
 	c.MakeLeader(3)
-	harness.WriteExample(t, followed, documents["token_prices"])
-	awaitFileRefusal(c, 3, "token_prices")
+	harness.WriteExample(t, followed, documents["when"])
+	awaitFileRefusal(c, 3, "when")
 	c.MakeLeader(1)
 	awaitFileRefusal(c, 1, needsLevel)
 	harness.Everywhere(t, &harness.Cluster{URLs: c.URLs[:3]}, office, http.StatusOK)
@@ -79,7 +79,7 @@ func TestUpgrade_UnknownConditions_Long(t *testing.T) {
 	// An old member that is down cannot object, so only the settings' level protects it.
 	c.End(syscall.SIGKILL, 3)
 	for name := range documents {
-		c.WantFailure(t, 1, needsLevel, "settings", "apply", filepath.Join(dir, name), "--yes")
+		c.WantFailure(t, 1, needsLevel, "settings", "apply", filepath.Join(dir, name), "--yes", "--prune")
 	}
 
 	c.Start(3)

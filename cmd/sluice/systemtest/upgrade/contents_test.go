@@ -76,7 +76,7 @@ func TestUpgrade_FindsDifferentContents_Long(t *testing.T) {
 	longtest.Skip(t)
 	before := previousBinary(t)
 	t.Parallel()
-	c := harness.Control{Cluster: harness.StartCluster(t, harness.Options{Binary: before}), T: t}
+	c := harness.Control{Cluster: harness.StartCluster(t, harness.Options{Binary: before, Variables: cured}), T: t}
 	a := c.RegisterSeller(t, 2)
 	key := a.NewKey(t, c.URLs[1], 0, "triggers:read")
 	harness.Must(t, c.URLs[1], harness.Request{Method: "DELETE", Path: "/api/v1/api-keys/" + key.ID, Token: a.Token, Address: a.Address}, http.StatusNoContent)

@@ -28,6 +28,10 @@ func wantOldDataWhole(c harness.Control, keys releaseData) {
 	t.Helper()
 	wantSameContents(c, "after the rise")
 	for number, url := range c.URLs {
+		harness.Eventually(t, 2*harness.ReadyWithin, "the status has no problem", func() error {
+			_, _, err := c.Command(t, number+1, "cluster", "status")
+			return err
+		})
 		if got := c.Status(t, number+1).Level; got != state.Level {
 			t.Errorf("node%d has level %d, want %d", number+1, got, state.Level)
 		}

@@ -30,7 +30,7 @@ func TestUpgrade_Rolling_Long(t *testing.T) {
 	t.Cleanup(upstream.Close)
 	triggers := fmt.Sprintf(`{ name = "triggers", path = "/api/v1/triggers", upstream = %q, rules = [{ methods = ["GET"], scopes = ["triggers:read"] }] }`,
 		upstream.URL)
-	variables := slices.Concat([]string{"SLUICE_LIMITS__ANONYMOUS__WINDOW=" + harness.LongWindow(), renderPlan}, harness.Wide,
+	variables := slices.Concat([]string{"SLUICE_LIMITS__ANONYMOUS__WINDOW=" + harness.LongWindow(), renderPlan}, harness.Wide, cured,
 		harness.SoldVariables([]string{triggers, renderRoute}, renderPolicies))
 	c := harness.StartCluster(t, harness.Options{Binary: before, Dir: dir, Variables: variables})
 	s, all := &harness.Seller{Control: harness.Control{Cluster: c, T: t}}, []int{1, 2, 3}

@@ -399,3 +399,6 @@ func checkConfigOf(t *testing.T, commit, path string) {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
+
+// cured has the settings that the changelog asks of a cluster whose customers register themselves, before its upgrade.
+var cured = []string{"SLUICE_AUTH__REGISTRATION=open", `SLUICE_SCOPES__SELF_SERVICE=["triggers:*", "events:*"]`}
