@@ -12,7 +12,7 @@
 // The package knows neither Raft nor gossip, and opens no listeners: it serves those that it is given.
 //
 // It only puts the API together (build.go). The packages below it do the work, and their package comments explain the design.
-// CONTRIBUTING.md lists them. Server also has the methods of operator.Service.
+// CONTRIBUTING.md lists them.
 package authapi
 
 import (

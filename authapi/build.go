@@ -19,7 +19,6 @@ import (
 	"sluice/authapi/gateway"
 	"sluice/authapi/internal/mail"
 	"sluice/authapi/internal/mailing"
-	"sluice/authapi/internal/testhook"
 	"sluice/authapi/operator"
 	"sluice/authapi/organization"
 	"sluice/authapi/owner"
@@ -65,39 +64,39 @@ func build(cfg Config) (*Server, error) {
 	if err := s.SetOAuth(cfg.OAuth); err != nil {
 		return nil, err
 	}
-	s.edge.Mount(s.routeTable())
-	s.edge.MountConsole(s.handleConsole)
-	s.credentials.Issuers().Configure(policy.KeepingClaims(cfg.Routes, cfg.Issuers), cfg.IssuerHistory...)
+	s.Edge.Mount(s.Routes())
+	s.Edge.MountConsole(s.handleConsole)
+	s.Credentials.Issuers().Configure(policy.KeepingClaims(cfg.Routes, cfg.Issuers), cfg.IssuerHistory...)
 	s.use(set)
-	s.http, s.gubernator = s.edge.NewServer(), s.limits.NewGubernatorServer()
+	s.http, s.gubernator = s.Edge.NewServer(), s.Checks.NewGubernatorServer()
 	return s, nil
 }
 
 // buildEdge makes what every request goes through.
 func (s *Server) buildEdge() (err error) {
 	cfg, listener := &s.cfg, s.cfg.listener()
-	s.warnings = warning.New(cfg.Clock, cfg.Logger)
-	s.acceptor = conn.New(conn.Config{
-		Clock: cfg.Clock, Logger: cfg.Logger, Warnings: s.warnings, HTTP: listener,
-		Refused: func(addr netip.Addr) { s.edge.NoteTooManyConnections(addr) },
+	s.Warnings = warning.New(cfg.Clock, cfg.Logger)
+	s.Acceptor = conn.New(conn.Config{
+		Clock: cfg.Clock, Logger: cfg.Logger, Warnings: s.Warnings, HTTP: listener,
+		Refused: func(addr netip.Addr) { s.Edge.NoteTooManyConnections(addr) },
 	})
-	s.shadows = policy.NewShadows(cfg.Limits, cfg.Logger)
+	s.Shadows = policy.NewShadows(cfg.Limits, cfg.Logger)
 	s.cluster = cluster.New(cfg.Cluster, cfg.Logger)
-	s.incidents = cluster.NewIncidents(s.cluster, cfg.State, cfg.Clock, cfg.Logger)
-	s.credentials, err = credential.New(credential.Config{
+	s.Incidents = cluster.NewIncidents(s.cluster, cfg.State, cfg.Clock, cfg.Logger)
+	s.Credentials, err = credential.New(credential.Config{
 		State: cfg.State, Limits: cfg.Limits, Sealer: cfg.Sealer, IssuerDir: cfg.IssuerDir, IssuerPeers: cfg.IssuerPeers, Logger: cfg.Logger,
-		Warnings: s.warnings, Auth: cfg.Auth, HTTP: listener,
+		Warnings: s.Warnings, Auth: cfg.Auth, HTTP: listener,
 	})
 	if err != nil {
 		return err
 	}
-	s.browsers = browser.New(s.credentials, cfg.Auth, listener)
-	s.edge, err = edge.New(edge.Config{
-		State: cfg.State, Cluster: s.cluster, Incidents: s.incidents, Limits: cfg.Limits, Shadows: s.shadows,
-		Credentials: s.credentials, Acceptor: s.acceptor, Browsers: s.browsers, Clock: cfg.Clock, Logger: cfg.Logger,
+	s.Browsers = browser.New(s.Credentials, cfg.Auth, listener)
+	s.Edge, err = edge.New(edge.Config{
+		State: cfg.State, Cluster: s.cluster, Incidents: s.Incidents, Limits: cfg.Limits, Shadows: s.Shadows,
+		Credentials: s.Credentials, Acceptor: s.Acceptor, Browsers: s.Browsers, Clock: cfg.Clock, Logger: cfg.Logger,
 		Tracer: cfg.Tracer, Started: cfg.Started, Unavailable: cfg.Unavailable, SettingsOutdated: cfg.SettingsOutdated,
 		Console: cfg.Console, HandlerTimeout: handlerTimeout,
-		Meter: cfg.Usage.Meter, Warnings: s.warnings, Auth: cfg.Auth, HTTP: listener,
+		Meter: cfg.Usage.Meter, Warnings: s.Warnings, Auth: cfg.Auth, HTTP: listener,
 	})
 	return err
 }
@@ -106,10 +105,10 @@ func (s *Server) buildEdge() (err error) {
 func (s *Server) buildMail() (err error) {
 	cfg := &s.cfg
 	if m := cfg.Mail; m.URL != "" {
-		s.sender, err = mail.New(mail.Config{URL: m.URL, Password: m.Password, RootCAs: m.RootCAs, From: m.From, Logger: cfg.Logger})
+		s.Mail, err = mail.New(mail.Config{URL: m.URL, Password: m.Password, RootCAs: m.RootCAs, From: m.From, Logger: cfg.Logger})
 	}
-	s.mail = mailing.New(mailing.Config{
-		Sender: s.sender, Link: cfg.Mail.Link, State: cfg.State, Limits: cfg.Limits, Incidents: s.incidents, Refusals: s.edge.Refusals(),
+	s.mailing = mailing.New(mailing.Config{
+		Sender: s.Mail, Link: cfg.Mail.Link, State: cfg.State, Limits: cfg.Limits, Incidents: s.Incidents, Refusals: s.Edge.Refusals(),
 		ClientLimit: cfg.Mail.ClientLimit, Logger: cfg.Logger,
 	})
 	return err
@@ -118,61 +117,62 @@ func (s *Server) buildMail() (err error) {
 // buildHandlers makes the components that answer requests and commands.
 func (s *Server) buildHandlers() {
 	cfg, listener := &s.cfg, s.cfg.listener()
-	s.passwords = password.New(password.Config{
-		Argon2: cfg.Auth.Argon2, Floor: testhook.PasswordFloor, Worker: cfg.HashWorker, State: cfg.State, Logger: cfg.Logger,
+	s.Passwords = password.New(password.Config{
+		Argon2: cfg.Auth.Argon2, Floor: cfg.PasswordFloor, Worker: cfg.HashWorker, State: cfg.State, Logger: cfg.Logger,
 	})
-	s.gateway = gateway.New(gateway.Config{
-		Edge: s.edge, Browsers: s.browsers, Clock: cfg.Clock, Logger: cfg.Logger, State: cfg.State, Tracer: cfg.Tracer,
-		Warnings: s.warnings, HTTP: listener, Memory: password.AvailableMemory(),
+	s.Gateway = gateway.New(gateway.Config{
+		Edge: s.Edge, Browsers: s.Browsers, Clock: cfg.Clock, Logger: cfg.Logger, State: cfg.State, Tracer: cfg.Tracer,
+		Warnings: s.Warnings, HTTP: listener, Memory: password.AvailableMemory(), Dial: cfg.Dial,
 	})
-	s.idempotency = idempotency.New(cfg.State, cfg.Sealer, s.credentials)
-	s.limits = ratelimit.New(ratelimit.Config{
-		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Shadows: s.shadows, Edge: s.edge, Clock: cfg.Clock,
+	s.idempotency = idempotency.New(cfg.State, cfg.Sealer, s.Credentials)
+	s.Checks = ratelimit.New(ratelimit.Config{
+		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Shadows: s.Shadows, Edge: s.Edge, Clock: cfg.Clock,
 		NodeID: cfg.NodeID, Health: s.servingChecks, Members: cfg.Members, Idempotency: s.idempotency,
 	})
-	s.exports = organization.NewExports()
-	keyUsage := func(ids ...string) ([]state.KeyUsage, error) { return s.usage.OfKeys(ids) } // s.usage needs s.organizations
+	s.Exports = organization.NewExports()
+	keyUsage := func(ids ...string) ([]state.KeyUsage, error) { return s.Usage.OfKeys(ids) } // s.usage needs s.organizations
 	s.organizations = organization.New(organization.Config{
-		State: cfg.State, Cluster: s.cluster, Credentials: s.credentials, Settings: s.edge, Idempotency: s.idempotency,
-		Exports: s.exports, Mail: s.mail, Limits: cfg.Limits, KeyUsage: keyUsage, Clock: cfg.Clock, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: listener,
-		MayRegister: func() error { return s.accounts.MayRegister() }, // s.accounts is made later
+		State: cfg.State, Cluster: s.cluster, Credentials: s.Credentials, Settings: s.Edge, Idempotency: s.idempotency,
+		Exports: s.Exports, Mail: s.mailing, Limits: cfg.Limits, KeyUsage: keyUsage, Clock: cfg.Clock, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: listener,
+		MayRegister: func() error { return s.Accounts.MayRegister() }, // s.accounts is made later
 	})
 	askQuotas := func(ctx context.Context, buckets []policy.SubjectBucket) []*policy.Exact {
-		return s.explain.Quotas(ctx, buckets) // s.explain is made last
+		return s.Explain.Quotas(ctx, buckets) // s.explain is made last
 	}
-	s.usage = usage.New(usage.Config{
+	s.Usage = usage.New(usage.Config{
 		Settings: cfg.Usage, State: cfg.State, Cluster: s.cluster, Leader: cfg.Cluster.Leader, Limits: cfg.Limits,
-		InForce: s.edge, Organizations: s.organizations, Clock: cfg.Clock, ClockConfirmed: cfg.ClockConfirmed,
+		InForce: s.Edge, Organizations: s.organizations, Clock: cfg.Clock, ClockConfirmed: cfg.ClockConfirmed,
 		AskQuotas: askQuotas, Logger: cfg.Logger, HTTP: listener,
 	})
 	s.owners = &owner.Service{
-		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Settings: s.edge, Organizations: s.organizations, Usage: s.usage,
+		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Settings: s.Edge, Organizations: s.organizations, Usage: s.Usage,
 		Clock: cfg.Clock, Retention: cfg.Usage.Retention,
 	}
-	s.balances = &prepaid.Service{
-		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Settings: s.edge, Organizations: s.organizations,
+	s.prepaid = &prepaid.Service{
+		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Settings: s.Edge, Organizations: s.organizations,
 		Idempotency: s.idempotency, Meter: cfg.Usage.Meter, Clock: cfg.Clock, Nodes: cfg.Nodes,
 		MaxUsageRows: cmp.Or(cfg.Usage.MaxRows, usage.DefaultMaxRows),
 	}
-	s.owners.Balances = s.balances
-	s.accounts = account.New(account.Config{
-		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Credentials: s.credentials, Passwords: s.passwords,
+	s.owners.Balances = s.prepaid
+	s.Accounts = account.New(account.Config{
+		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Credentials: s.Credentials, Passwords: s.Passwords,
 		Sealer: cfg.Sealer, Idempotency: s.idempotency, Organizations: s.organizations, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: listener,
-		HandlerTimeout: handlerTimeout, Mail: s.mail,
+		HandlerTimeout: handlerTimeout, Mail: s.mailing,
 	})
 	s.providers = oauth.New(oauth.Config{
-		State: cfg.State, Cluster: s.cluster, Credentials: s.credentials, Browsers: s.browsers, Accounts: s.accounts,
+		State: cfg.State, Cluster: s.cluster, Credentials: s.Credentials, Browsers: s.Browsers, Accounts: s.Accounts,
 		Clock: cfg.Clock, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: listener,
 	})
-	s.operations = operator.New(operator.Config{
-		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Settings: s.edge, Sealer: cfg.Sealer,
-		Credentials: s.credentials, Passwords: s.passwords, Accounts: s.accounts, Acceptor: s.acceptor, Clock: cfg.Clock,
+	s.Operator = operator.New(operator.Config{
+		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Settings: s.Edge, Sealer: cfg.Sealer,
+		Credentials: s.Credentials, Passwords: s.Passwords, Accounts: s.Accounts, Acceptor: s.Acceptor, Clock: cfg.Clock,
 		NodeID: cfg.NodeID, ClockConfirmed: cfg.ClockConfirmed, RecordIssuers: s.providers.RecordIssuers, OneTimeLinks: s.providers.OneTimeLinks,
 		Owners: s.owners, KeyUsage: keyUsage, HandlerTimeout: handlerTimeout, Auth: cfg.Auth,
 	})
-	s.explain = &explain.Service{
-		State: cfg.State, Settings: s.edge, Limits: cfg.Limits, Subjects: s.operations, Accounts: s.accounts, Organizations: s.organizations,
-		Balances: s.balances, Nodes: cfg.Nodes, Replay: s.edge.Replay, KeyUsage: keyUsage, Clock: cfg.Clock,
+	s.Balances = operator.NewBalances(s.Operator, s.prepaid)
+	s.Explain = &explain.Service{
+		State: cfg.State, Settings: s.Edge, Limits: cfg.Limits, Subjects: s.Operator, Accounts: s.Accounts, Organizations: s.organizations,
+		Balances: s.prepaid, Nodes: cfg.Nodes, Replay: s.Edge.Replay, KeyUsage: keyUsage, Clock: cfg.Clock,
 		MailLimit: cfg.Mail.ClientLimit,
 	}
 }

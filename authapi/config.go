@@ -17,6 +17,7 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/edge/identity"
 	"sluice/authapi/explain"
+	"sluice/authapi/gateway"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
@@ -32,12 +33,18 @@ type Config struct {
 	Sealer  credential.Sealer
 	// HashWorker hashes passwords outside this process. If it is nil, the server hashes them itself.
 	HashWorker password.HashWorker
-	Clock      cluster.Clock // nil: time.Now
-	Logger     *slog.Logger  // nil: discards
-	Tracer     trace.Tracer  // nil: requests are not traced, and traceparent passes gateway routes as it is
-	Version    string        // shown by /api/v1/health
-	NodeID     string
-	Members    func() int // the cluster's size, for Gubernator's clients; nil: 1
+	// PasswordFloor is the lowest cost of password hashes. The zero value means the safe default. Only tests lower it, because they
+	// would take minutes otherwise.
+	PasswordFloor password.Argon2Config
+	// Dial connects the gateway to an upstream. Only tests set it, because a fake clock needs a network in memory.
+	Dial gateway.Dial
+
+	Clock   cluster.Clock // nil: time.Now
+	Logger  *slog.Logger  // nil: discards
+	Tracer  trace.Tracer  // nil: requests are not traced, and traceparent passes gateway routes as it is
+	Version string        // shown by /api/v1/health
+	NodeID  string
+	Members func() int // the cluster's size, for Gubernator's clients; nil: 1
 	// Nodes asks the cluster's members why requests were refused, and what they have spent.
 	Nodes explain.Nodes
 	// Started is closed when the node begins to serve. Until then a request waits, as it does for an election. nil: no waiting.

@@ -1,14 +1,11 @@
 package authapi
 
 import (
-	"context"
 	"net/http"
 
 	"sluice/authapi/console"
 	"sluice/authapi/edge"
-	"sluice/authapi/explain"
 	"sluice/authapi/internal/header"
-	"sluice/authapi/refusal"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -40,11 +37,11 @@ func (s *Server) handleConsole(c *edge.Call) error {
 	if path == console.SessionPath {
 		csrf, page := c.Console().CSRF(), string(c.HTTP.Host())+console.Path
 		return c.WriteJSON(http.StatusOK, consoleStart{
-			Door: "users", SignedIn: csrf != "", CSRFToken: csrf, RegistrationOpen: s.accounts.MayRegister() == nil,
+			Door: "users", SignedIn: csrf != "", CSRFToken: csrf, RegistrationOpen: s.Accounts.MayRegister() == nil,
 			ScopeResources: c.Settings.ScopeResources(), PublicURL: s.cfg.PublicURL,
 			SelfService: c.Settings.SelfServiceScopes(),
 			Providers:   s.providers.ProvidersFor("https://"+page, "http://"+page),
-			Mail:        s.mail.Configured(),
+			Mail:        s.mailing.Configured(),
 			NoPasswords: s.cfg.Auth.NoPasswords, RequireSecondFactor: s.cfg.Auth.RequireSecondFactor,
 		})
 	}
@@ -55,16 +52,3 @@ func (s *Server) handleConsole(c *edge.Call) error {
 	c.Console().WriteFile(file)
 	return nil
 }
-
-// Why calls [explain.Service.ForOperator].
-func (s *Server) Why(ctx context.Context, q explain.Question, organizationID string) (explain.Answer, error) {
-	return s.explain.ForOperator(ctx, q, organizationID)
-}
-
-// FindSubjects calls [explain.Service.Find].
-func (s *Server) FindSubjects(ctx context.Context, text string) ([]explain.Found, error) {
-	return s.explain.Find(ctx, text)
-}
-
-// Refusals returns this node's newest refusals that f selects.
-func (s *Server) Refusals(f refusal.Filter) []refusal.Refusal { return s.edge.Refusals().Find(f) }

@@ -87,7 +87,7 @@ func TestDoor_Matrix(t *testing.T) {
 		}
 	}
 	for _, plan := range []string{"trial", "pro", ""} {
-		if _, err := open.Server.SetPlan(t.Context(), operator.Operator{}, team, plan); err != nil {
+		if _, err := open.Server.Operator.SetPlan(t.Context(), operator.Operator{}, team, plan); err != nil {
 			t.Fatal(err)
 		}
 		for registration, e := range map[string]*apitest.API{"open": open, "closed": closed} {

@@ -59,8 +59,8 @@ const reviewEvery = 250 * time.Millisecond
 func (s *Server) review(done <-chan struct{}) {
 	for {
 		list := s.cfg.Cluster.Health()
-		s.edge.ReviewReadiness(s.passes(list, false, false))
-		s.edge.ReviewConnections(s.standing(list))
+		s.Edge.ReviewReadiness(s.passes(list, false, false))
+		s.Edge.ReviewConnections(s.standing(list))
 		select {
 		case <-done:
 			return
@@ -153,12 +153,6 @@ func (s *Server) handleHealth(c *edge.Call) error {
 	return c.WriteJSON(status, answer)
 }
 
-// Ready reports whether the node is ready for traffic, as /readyz does. Safe for concurrent use.
-func (s *Server) Ready() bool {
-	_, ready := s.checks()
-	return ready
-}
-
 // Serves reports whether the node is ready, or serves without a leader. Safe for concurrent use.
 func (s *Server) Serves() bool {
 	_, serves := s.servingChecks()
@@ -178,7 +172,7 @@ var errDraining = errors.New("shutting down")
 // no sign of one in the last ten minutes. Safe for concurrent use.
 func (s *Server) ProxyCheck() (check cluster.HealthCheck, ok bool) {
 	for _, kind := range warning.Kinds {
-		if kind.Check != "" && s.warnings.IsOn(kind) {
+		if kind.Check != "" && s.Warnings.IsOn(kind) {
 			return cluster.HealthCheck{Name: "trusted_proxies", Degraded: kind.Check}, true
 		}
 	}

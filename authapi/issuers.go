@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strings"
 
-	"sluice/authapi/edge"
 	"sluice/authapi/edge/identity"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
@@ -48,14 +47,3 @@ func checkOwnScopes(routes []route.Route) error {
 	}
 	return nil
 }
-
-// CheckCredential calls [edge.Edge.CheckCredential].
-func (s *Server) CheckCredential(text string) (edge.CredentialReport, error) {
-	return s.edge.CheckCredential(text)
-}
-
-// Issuers calls [issuer.Registry.Counts].
-func (s *Server) Issuers() []issuer.Count { return s.credentials.Issuers().Counts() }
-
-// IssuerKeys returns the calls by which a node shares issuers' keys with its peers. With Config.IssuerPeers, call its Start.
-func (s *Server) IssuerKeys() issuer.Exchange { return s.credentials.Issuers().Exchange() }

@@ -181,7 +181,7 @@ func startEnvoy(t *testing.T, e *apitest.API) *envoy {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := grpcapi.New(grpcapi.Config{API: e.Server})
+	server := grpcapi.New(e.Server.GRPC(grpcapi.Config{}))
 	var serving sync.WaitGroup
 	serving.Go(func() { server.Serve(listener) })
 	t.Cleanup(func() {

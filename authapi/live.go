@@ -40,16 +40,16 @@ func (c Config) Live() LiveConfig {
 func (s *Server) SetLive(cfg LiveConfig) error {
 	s.liveMu.Lock()
 	defer s.liveMu.Unlock()
-	next, redirects, err := buildLive(cfg, s.edge.Live())
+	next, redirects, err := buildLive(cfg, s.Edge.Live())
 	if err != nil {
 		return fmt.Errorf("configure api: %w", err)
 	}
 	next.CompareSites(s.cfg.NoPreflights)
 	if cfg.RegistrationClosed != nil {
-		s.accounts.SetRegistrationClosed(*cfg.RegistrationClosed)
+		s.Accounts.SetRegistrationClosed(*cfg.RegistrationClosed)
 	}
 	s.providers.SetRedirects(redirects)
-	s.credentials.Issuers().Configure(policy.KeepingClaims(cfg.Routes, cfg.Issuers), cfg.IssuerHistory...)
+	s.Credentials.Issuers().Configure(policy.KeepingClaims(cfg.Routes, cfg.Issuers), cfg.IssuerHistory...)
 	s.use(next)
 	return nil
 }
@@ -57,10 +57,10 @@ func (s *Server) SetLive(cfg LiveConfig) error {
 // use puts next into force.
 func (s *Server) use(next *policy.Set) {
 	if !s.shutDown.Load() { // otherwise nothing would close them
-		s.shadows.Start(next)
+		s.Shadows.Start(next)
 	}
-	proxies, retire := s.gateway.Configure(next)
-	s.edge.Use(next, proxies)
+	proxies, retire := s.Gateway.Configure(next)
+	s.Edge.Use(next, proxies)
 	retire()
 }
 

@@ -59,13 +59,13 @@ func TestSetLive_Limits(t *testing.T) {
 		c.Limit.Plans = map[string]limiter.Rule{"gold": apitest.Rule(1000)}
 	})
 	e.WantLeft(e.Verify("X-API-Key", key), 200, "api_key=95")
-	if _, err := e.Server.SetPlan(t.Context(), operator.Operator{}, "org_1", "gold"); err != nil {
+	if _, err := e.Server.Operator.SetPlan(t.Context(), operator.Operator{}, "org_1", "gold"); err != nil {
 		t.Errorf("a plan that came up: %v", err)
 	}
 	e.WantLeft(e.Verify("X-API-Key", key), 200, "api_key=994")
 	setLive(e, func(*authapi.LiveConfig) {})
 	e.WantLeft(e.Verify("X-API-Key", key), 200, "api_key=93") // a plan that is gone is none
-	if _, err := e.Server.SetPlan(t.Context(), operator.Operator{}, "org_1", "gold"); err == nil {
+	if _, err := e.Server.Operator.SetPlan(t.Context(), operator.Operator{}, "org_1", "gold"); err == nil {
 		t.Error("a plan that is gone could be given")
 	}
 }
@@ -116,17 +116,17 @@ func TestSetLive_Counters(t *testing.T) {
 	if first, second := apitest.Decisions(t, e.Server, "first").Admitted, apitest.Decisions(t, e.Server, "second").Admitted; first != 2 || second != 1 {
 		t.Errorf("first admitted %d, second %d", first, second)
 	}
-	if got := fmt.Sprint(e.Server.ShadowCounts()); got != "[{trial 1 0 0}]" {
+	if got := fmt.Sprint(e.Server.Edge.Live().ShadowCounts()); got != "[{trial 1 0 0}]" {
 		t.Errorf("shadow counts %s", got)
 	}
 	setLive(e, func(c *authapi.LiveConfig) {
 		c.Limit.Policies = []policy.Policy{named("second", true), named("trial", true)}
 	})
 	e.Want(e.Verify("X-API-Key", key), 200, "")
-	if got := fmt.Sprint(e.Server.ShadowCounts()); got != "[{second 1 0 0} {trial 2 0 0}]" {
+	if got := fmt.Sprint(e.Server.Edge.Live().ShadowCounts()); got != "[{second 1 0 0} {trial 2 0 0}]" {
 		t.Errorf("shadow counts %s", got)
 	}
-	for _, d := range e.Server.Decisions() {
+	for _, d := range e.Server.Edge.Live().Decisions() {
 		if d.Policy == "first" || d.Policy == "second" {
 			t.Errorf("still counted: %+v", d)
 		}

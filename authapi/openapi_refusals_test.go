@@ -50,7 +50,7 @@ func newRefusalTest(t *testing.T) *refusalTest {
 		c.Mail = apiconfig.Mail{URL: inbox.URL, From: "accounts@example.com", Link: apitest.MailLink}
 	}).API
 	owner := e.Register()
-	if _, err := e.Server.Sellers().SetSeller(t.Context(), apitest.Operator, owner.Org, true, ""); err != nil {
+	if _, err := e.Server.Operator.SetSeller(t.Context(), apitest.Operator, owner.Org, true, ""); err != nil {
 		t.Fatal(err)
 	}
 	if result, err := e.Cluster.Propose(t.Context(), [16]byte{}, state.SetBlock{Block: state.Block{Network: blockedAddress + "/32"}}); err != nil || result.Refused != "" {

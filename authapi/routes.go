@@ -7,10 +7,10 @@ import (
 	"sluice/authapi/edge"
 )
 
-// routeTable is every route that Sluice itself answers.
-func (s *Server) routeTable() []edge.Route {
-	routes := slices.Concat(s.edgeRoutes(), edge.ResourceRoutes(), s.limits.Routes(), s.keyChecks().Routes(), s.accounts.Routes(), s.explain.Routes(),
-		s.withWarnings(s.organizations.Routes()), s.usage.Routes(), s.withWarnings(s.owners.Routes()), s.withWarnings(s.balances.Routes()), s.providers.Routes())
+// Routes is every route that Sluice itself answers.
+func (s *Server) Routes() []edge.Route {
+	routes := slices.Concat(s.edgeRoutes(), edge.ResourceRoutes(), s.Checks.Routes(), s.keyChecks().Routes(), s.Accounts.Routes(), s.Explain.Routes(),
+		s.withWarnings(s.organizations.Routes()), s.Usage.Routes(), s.withWarnings(s.owners.Routes()), s.withWarnings(s.prepaid.Routes()), s.providers.Routes())
 	for i, r := range routes {
 		if slices.Contains(openWhileDisabled, r.Method+" "+r.Pattern) {
 			routes[i].Waives |= credential.EnabledOrganization

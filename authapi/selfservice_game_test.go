@@ -151,11 +151,11 @@ func (g *strangersGame) try(credential string) {
 	}
 	described := edge.Description{Method: "GET", Host: "a.example", Path: "/app", Headers: []web.HeaderPair{{Name: "authorization", Value: bearer[1]}}}
 	h := http.Header{}
-	for _, pair := range g.Server.CheckDescribed(&described).Headers {
+	for _, pair := range g.Server.Edge.CheckDescribed(&described).Headers {
 		h.Add(pair.Name, pair.Value)
 	}
 	described.Scopes = []string{"admin:write"}
-	g.judgeHeaders("gRPC", g.Server.CheckDescribed(&described).Status == 200, h)
+	g.judgeHeaders("gRPC", g.Server.Edge.CheckDescribed(&described).Status == 200, h)
 	a := g.Send("GET", "/api/v1/auth/verify?scope=admin:write", credential, nil)
 	g.judgeHeaders("scope parameter", a.Status == 200, a.Header)
 

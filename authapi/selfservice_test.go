@@ -92,7 +92,7 @@ func openShop(t *testing.T, list *[]string, change func(*authapi.Config)) *shop 
 func (s *shop) operatorKey(org, fields string) (operator.Key, error) {
 	var req operator.KeyRequest
 	decodeJSON(s.T, `{"name":"k","organization_id":"`+org+`",`+fields+`}`, &req)
-	return s.Server.CreateKey(s.T.Context(), operator.Operator{}, req)
+	return s.Server.Operator.CreateKey(s.T.Context(), operator.Operator{}, req)
 }
 
 func (s *shop) mustOperatorKey(org, fields string) string {
@@ -114,7 +114,7 @@ func (s *shop) setList(list *[]string) {
 
 func (s *shop) setSeller(org string, seller bool) {
 	s.T.Helper()
-	if _, err := s.Server.Sellers().SetSeller(s.T.Context(), operator.Operator{}, org, seller, ""); err != nil {
+	if _, err := s.Server.Operator.SetSeller(s.T.Context(), operator.Operator{}, org, seller, ""); err != nil {
 		s.T.Fatal(err)
 	}
 }
@@ -261,7 +261,7 @@ func TestSelfService_UnlistedScopesAreNotGiven(t *testing.T) {
 	apitest.WantFields(t, kept, apitest.Object{"effective_scopes": []any{"notes:read"}, "effective_owner": p.Org})
 	wantText(t, s.Send("PATCH", apitest.PathOf(old), p.Token, apitest.Object{"scopes": []string{"admin:*"}}).Body, "invalid_input", `can grant only notes:read"`)
 	update := organization.UpdateKeyRequest{Scopes: []byte(`["admin:*"]`)}
-	if _, err := s.Server.Repairs().UpdateKey(t.Context(), operator.Operator{}, old["id"].(string), update, ""); err == nil {
+	if _, err := s.Server.Operator.UpdateKey(t.Context(), operator.Operator{}, old["id"].(string), update, ""); err == nil {
 		t.Error("an operator could add an unlisted scope")
 	}
 	s.Want(s.Form("/oauth2/token", apitest.SecretOf(old), apitest.ClientGrant+"&scope=admin:write"), 400, "")
@@ -317,14 +317,14 @@ func TestSelfService_ExplainsItself(t *testing.T) {
 	}
 
 	for _, credential := range []string{p.Token, apitest.SecretOf(key)} {
-		report, err := s.Server.CheckCredential(credential)
+		report, err := s.Server.Edge.CheckCredential(credential)
 		if err != nil || !report.SelfService || report.Owner != p.Org || !slices.Equal(report.Scopes, []string{"notes:*"}) {
 			t.Errorf("token check: got %+v, %v", report, err)
 		}
 		wantText(t, report.Rules, "admin [*] false", "scopes.self_service")
 	}
 	for _, q := range []explain.Question{{Subject: key["id"].(string)}, {Subject: p.Org, Kind: "owner"}} {
-		why, err := s.Server.Why(t.Context(), q, p.Org)
+		why, err := s.Server.Explain.ForOperator(t.Context(), q, p.Org)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -347,7 +347,7 @@ func TestSelfService_OneCustomer(t *testing.T) {
 		}
 	})
 	p := s.Register()
-	if _, err := s.Server.SetPlan(t.Context(), operator.Operator{}, p.Org, "pro"); err != nil {
+	if _, err := s.Server.Operator.SetPlan(t.Context(), operator.Operator{}, p.Org, "pro"); err != nil {
 		t.Fatal(err)
 	}
 	balance := quota.BalanceName{Organization: p.Org, Policy: "credits", By: quota.ByOwner, Subject: p.Org}
@@ -432,7 +432,7 @@ func TestSelfService_Warnings(t *testing.T) {
 		c.Limit.Policies = []policy.Policy{monthly}
 	})
 	var warnings []string
-	ctx, by := operator.WithWarnings(t.Context(), s.Server.Repairs(), func(w string) { warnings = append(warnings, w) }), operator.Operator{}
+	ctx, by := operator.WithWarnings(t.Context(), s.Server.Operator, func(w string) { warnings = append(warnings, w) }), operator.Operator{}
 	warned := func(_ any, err error) string {
 		t.Helper()
 		if err != nil {
@@ -441,13 +441,15 @@ func TestSelfService_Warnings(t *testing.T) {
 		defer func() { warnings = nil }()
 		return strings.Join(warnings, "\n")
 	}
-	imported := func(line string) string { return warned(s.Server.Import(ctx, strings.NewReader(line), 1, false)) }
+	imported := func(line string) string {
+		return warned(s.Server.Operator.Importer(operator.Operator{}).Import(ctx, strings.NewReader(line), 1, false))
+	}
 	p := s.Register()
 	s.setList(&[]string{})
-	if got := warned(s.Server.CreateUser(ctx, by, "cust", "cust@example.com")) + warned(s.Server.SetPlan(ctx, by, p.Org, "pro")); got != "" {
+	if got := warned(s.Server.Operator.CreateUser(ctx, by, "cust", "cust@example.com", false)) + warned(s.Server.Operator.SetPlan(ctx, by, p.Org, "pro")); got != "" {
 		t.Errorf("got %q, want no warning", got)
 	}
-	wantText(t, warned(s.Server.Repairs().AddMember(ctx, by, s.seller, "cust", state.RoleViewer, "")), "the viewer has the scopes of rules at the routes notes, own")
+	wantText(t, warned(s.Server.Operator.AddMember(ctx, by, s.seller, "cust", state.RoleViewer, "")), "the viewer has the scopes of rules at the routes notes, own")
 	secret, _ := apitest.NewKey()
 	line := apitest.Object{"type": "api_key", "name": "k", "organization_id": p.Org, "sha256": fmt.Sprintf("%x", sha256.Sum256([]byte(secret))), "scopes": []string{"admin:write"}}
 	wantText(t, imported(apitest.Encode(line)), "line 1: the key passes no rule with admin:write")

@@ -25,8 +25,8 @@ import (
 func (s *shop) disable(org string, dryRun bool) (operator.Suspension, string) {
 	s.T.Helper()
 	var warnings []string
-	ctx := operator.WithWarnings(s.T.Context(), s.Server.Repairs(), func(w string) { warnings = append(warnings, w) })
-	done, err := s.Server.Sellers().DisableOrganization(ctx, apitest.Operator, org, dryRun, "unpaid")
+	ctx := operator.WithWarnings(s.T.Context(), s.Server.Operator, func(w string) { warnings = append(warnings, w) })
+	done, err := s.Server.Operator.DisableOrganization(ctx, apitest.Operator, org, dryRun, "unpaid")
 	if err != nil {
 		s.T.Fatal(err)
 	}
@@ -35,7 +35,7 @@ func (s *shop) disable(org string, dryRun bool) (operator.Suspension, string) {
 
 func (s *shop) enable(org string) {
 	s.T.Helper()
-	if _, err := s.Server.Sellers().EnableOrganization(s.T.Context(), apitest.Operator, org, ""); err != nil {
+	if _, err := s.Server.Operator.EnableOrganization(s.T.Context(), apitest.Operator, org, ""); err != nil {
 		s.T.Fatal(err)
 	}
 }
@@ -102,7 +102,7 @@ func TestSuspension_HoldsOnEveryWayIn(t *testing.T) {
 				}
 				s.Want(s.Send("GET", "/api/v1/auth/me", credentials["a key"], nil), 403, "owner_disabled")
 				for _, subject := range []string{org, key["id"].(string)} {
-					if why, err := s.Server.Subject(subject); err != nil || !why.Rejected || !strings.Contains(why.Note, "sluice org enable "+org) {
+					if why, err := s.Server.Operator.Subject(subject); err != nil || !why.Rejected || !strings.Contains(why.Note, "sluice org enable "+org) {
 						t.Errorf("got the note %q and %v for %s, want the suspension", why.Note, err, subject)
 					}
 				}
@@ -153,7 +153,7 @@ func TestSuspension_EndsStreamsAndThePlan(t *testing.T) {
 	})
 	p := s.Register()
 	team := s.Team(p)
-	if _, err := s.Server.SetPlan(t.Context(), apitest.Operator, team, "large"); err != nil {
+	if _, err := s.Server.Operator.SetPlan(t.Context(), apitest.Operator, team, "large"); err != nil {
 		t.Fatal(err)
 	}
 	wantLimit := func(want limiter.Rule) {
@@ -190,7 +190,7 @@ func TestSuspension_SaysWhatStops(t *testing.T) {
 		apitest.UseLog(t, c)
 		c.Limit.Policies = []policy.Policy{apitest.Slots("slots", 5, policy.ByOwner)}
 	})
-	_, err := s.Server.Sellers().DisableOrganization(t.Context(), apitest.Operator, state.DefaultOrgID, false, "")
+	_, err := s.Server.Operator.DisableOrganization(t.Context(), apitest.Operator, state.DefaultOrgID, false, "")
 	if p, _ := web.ProblemOf(err); p.Status != http.StatusConflict {
 		t.Errorf("got %v for the default organization, want a 409", err)
 	}

@@ -10,7 +10,6 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/internal/testhook"
 	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/limiter/calendar"
@@ -110,9 +109,9 @@ func TestOneAccountHurtsNobody_Long(t *testing.T) {
 	// pass lets the leader do its upkeep after some time, and returns the state's size. Request ids are left out: they last an hour.
 	pass := func(d time.Duration) int {
 		t.Helper()
-		testhook.Inspect(e.Server).Incidents.Flush(t.Context(), true)
+		e.Server.Incidents.Flush(t.Context(), true)
 		e.Clock.Advance(d)
-		for _, err := range []error{e.Server.Usage().Flush(t.Context()), e.Server.Usage().Prune(t.Context()), e.Server.Maintain(t.Context())} {
+		for _, err := range []error{e.Server.Usage.Flush(t.Context()), e.Server.Usage.Prune(t.Context()), e.Server.Operator.Maintain(t.Context())} {
 			if err != nil {
 				t.Fatal(err)
 			}

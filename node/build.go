@@ -11,6 +11,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/cluster"
+	"sluice/authapi/operator"
 	"sluice/limiter"
 	"sluice/node/admin"
 	"sluice/node/admin/adminhttp"
@@ -42,7 +43,7 @@ func (n *Node) build() {
 	n.membership = membership.New(membership.Config{
 		Self: n.data.NodeID, Version: n.opts.version, Process: n.process, Node: n.cfg, Log: n.log, Clock: n.opts.clock,
 		Clocks: n.clocks, Data: n.data, Sealer: n.sealer, FSM: n.fsm, Network: n.network, Gossip: n.gossip, Replica: n.replica,
-		API: n.publicAPI, ClusterID: n.clusterID, Hello: n.hello, Context: n.ctx, Spawn: n.wg.Go, Fail: n.fail,
+		Operator: n.operator, ClusterID: n.clusterID, Hello: n.hello, Context: n.ctx, Spawn: n.wg.Go, Fail: n.fail,
 	})
 	n.departure = departure.New(departure.Config{
 		Self: n.data.NodeID, Log: n.log, Clock: n.opts.clock, Data: n.data, FSM: n.fsm, Network: n.network, Gossip: n.gossip,
@@ -50,7 +51,7 @@ func (n *Node) build() {
 		StopServing: n.stopForGood,
 	})
 	n.rotation = rotation.New(rotation.Config{
-		Data: n.data, Log: n.log, Sealer: n.sealer, Replica: n.replica, Membership: n.membership, API: n.publicAPI, Context: n.ctx,
+		Data: n.data, Log: n.log, Sealer: n.sealer, Replica: n.replica, Membership: n.membership, Operator: n.operator, Context: n.ctx,
 		PreviousCluster: len(n.keys.Previous) > 0,
 	})
 	n.editor = settings.NewEditor(settings.EditorConfig{
@@ -89,6 +90,8 @@ func (n *Node) build() {
 
 // publicAPI is how the components reach the API's server. That server is made after them, because it needs them.
 func (n *Node) publicAPI() *authapi.Server { return n.api }
+
+func (n *Node) operator() *operator.Service { return n.api.Operator }
 
 // runningAPI returns the API, or nil until Raft runs. Peers may call before the API is made, and Raft starts after that.
 func (n *Node) runningAPI() *authapi.Server {

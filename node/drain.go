@@ -30,7 +30,7 @@ const (
 func (n *Node) stopServing(ctx context.Context) error {
 	n.serveOnce.Do(func() {
 		began := time.Now()
-		n.api.BeginStop()
+		n.api.Edge.MarkRequests()
 		n.answersDue.Store(new(n.drainDeadline(began)))
 		n.draining.Store(true)
 		n.log.Info("draining")
@@ -57,7 +57,7 @@ func (n *Node) finishRequests(ctx context.Context, began time.Time) error {
 	case served: // A peer is back. Later requests get their routes' time too, but the service manager has counted from the start.
 		timeout = max(time.Until(n.drainDeadline(began)), grace)
 	}
-	earlierEnded := n.api.EarlierRequests() == 0
+	earlierEnded := n.api.Edge.EarlierRequests() == 0
 	bounded, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	err := n.shutdownAPI(bounded)
@@ -77,7 +77,7 @@ func (n *Node) serveUntilReplaced(ctx context.Context) (last, served bool) {
 	closeAt := time.Now().Add(delay)
 	peers := stoppingPeers{node: n, said: map[string]bool{}}
 	// Asking may take a second, and a balancer must learn at once of an ordinary stop.
-	n.setReady(len(peers.members()) == 0 && n.api.EarlierRequests() > 0)
+	n.setReady(len(peers.members()) == 0 && n.api.Edge.EarlierRequests() > 0)
 	for {
 		patience := max(time.Until(closeAt), drainPoll)
 		if served {
@@ -122,7 +122,7 @@ func (n *Node) drainTimeout() time.Duration {
 	if !n.cfg.DrainFollowsRoutes() {
 		return n.cfg.HTTP.DrainTimeout.D()
 	}
-	return max(n.cfg.HTTP.DrainTimeout.D(), n.api.LongestRunningTimeout())
+	return max(n.cfg.HTTP.DrainTimeout.D(), n.api.Gateway.LongestRunningTimeout())
 }
 
 // drainDeadline returns when the time of the requests that are running now is over, in a stop that has begun at this moment.
@@ -139,13 +139,13 @@ func (n *Node) beforeAnswersDue() bool {
 // awaitsAnswers reports whether the node waits for requests from before its stop. Overdue requests do not count, or two nodes with
 // endless answers would wait for each other forever.
 func (n *Node) awaitsAnswers() bool {
-	return n.beforeAnswersDue() && n.api.EarlierRequests() > 0
+	return n.beforeAnswersDue() && n.api.Edge.EarlierRequests() > 0
 }
 
 // reportWaiting says what a slow stop waits for, until ctx ends.
 func (n *Node) reportWaiting(ctx context.Context) {
 	for pause := n.cfg.HTTP.DrainDelay.D() + time.Second; wait.Pause(ctx, pause); pause = waitReport {
-		requests, serving := n.api.EarlierRequests(), !n.unready.Load()
+		requests, serving := n.api.Edge.EarlierRequests(), !n.unready.Load()
 		if requests > 0 {
 			n.log.Info("the stop waits for running requests",
 				"requests", requests, "routes", n.busyRoutes(), "timeout", n.drainTimeout(), "serving", serving)
@@ -158,7 +158,7 @@ func (n *Node) reportWaiting(ctx context.Context) {
 // busyRoutes lists the gateway's routes that have requests at an upstream, such as "chat (2), uploads (1)".
 func (n *Node) busyRoutes() string {
 	running := map[string]int64{}
-	for _, u := range n.api.Upstreams() {
+	for _, u := range n.api.Gateway.Upstreams() {
 		if u.InFlight > 0 {
 			running[u.Route] += u.InFlight
 		}

@@ -33,7 +33,7 @@ func (n *Node) listenGRPC() error {
 	if err != nil {
 		return err
 	}
-	c.API, c.Logger, c.Tracer = n.api, n.log.With("component", "grpc"), n.tracer()
+	c.Logger, c.Tracer = n.log.With("component", "grpc"), n.tracer()
 	if g.TLSCert != "" {
 		if n.grpcCertificates, err = n.openCertificates("grpc", g.TLSCert, g.TLSKey, g.ClientCA, n.log.With("component", "grpc")); err != nil {
 			return err
@@ -43,7 +43,7 @@ func (n *Node) listenGRPC() error {
 	if n.grpcListener, err = net.Listen("tcp", g.Listen); err != nil {
 		return fmt.Errorf("listen for grpc: %w", err)
 	}
-	n.grpc = grpcapi.New(c)
+	n.grpc = grpcapi.New(n.api.GRPC(c))
 	n.wg.Go(func() {
 		if err := n.grpc.Serve(n.grpcListener); err != nil {
 			n.fail(err)

@@ -26,7 +26,7 @@ func (n *Node) serveIssuerKeys(_ context.Context, asker string, w issuer.Want) (
 	case asker == n.data.NodeID:
 		return issuer.Offer{}, nil
 	}
-	return api.IssuerKeys().Offer(w), nil
+	return api.Credentials.Issuers().Exchange().Offer(w), nil
 }
 
 // askIssuerKeys is an [issuer.AskPeers]. It needs no leader. A member of a release without the call counts as one without keys.
@@ -47,7 +47,7 @@ func (n *Node) askIssuerKeys(ctx context.Context, w issuer.Want) (offers []issue
 // awaitsKeys reports whether a starting node still waits for the keys of issuers.
 func (n *Node) awaitsKeys() bool {
 	api := n.runningAPI()
-	return !n.keysAwaited.Load() && api != nil && api.IssuerKeys().Pending()
+	return !n.keysAwaited.Load() && api != nil && api.Credentials.Issuers().Exchange().Pending()
 }
 
 // hasCurrentSettings reports whether a starting node has the settings under which it will serve. It may still lack its vote and its shares.
@@ -62,7 +62,7 @@ func (n *Node) awaitIssuerKeys(tick <-chan time.Time) {
 	defer n.keysAwaited.Store(true)
 	ctx, cancel := context.WithTimeout(n.ctx, keysWait)
 	defer cancel()
-	n.api.IssuerKeys().Start()
+	n.api.Credentials.Issuers().Exchange().Start()
 	for n.awaitsKeys() {
 		select {
 		case <-tick:

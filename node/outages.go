@@ -115,7 +115,7 @@ func (n *Node) outages() (list problem.List) {
 	if trouble := n.accessLog.Trouble(); trouble != "" {
 		add(problem.LinesDropped, "%s", logging.Clip(trouble, 300))
 	}
-	if mail := n.api.Mail().Status(); mail.Failure != "" {
+	if mail := n.api.Mail.Status(); mail.Failure != "" {
 		add(problem.MailFailing, "the mail server %s fails: %s. Check the server and [mail], then run `sluice mail test ADDRESS` on that node",
 			mail.Server, logging.Clip(mail.Failure, 400))
 	}

@@ -29,7 +29,7 @@ func (n *Node) serveCallers(_ context.Context, asker string, _ struct{}) (caller
 	case asker == n.data.NodeID: // the table adds its own report
 		return callers.Report{}, nil
 	}
-	return api.CallerTable().Report(n.opts.clock()), nil
+	return api.Edge.CallerTable().Report(n.opts.clock()), nil
 }
 
 // watchCallers judges the callers until ctx ends.
@@ -42,7 +42,7 @@ func (n *Node) watchCallers(ctx context.Context) {
 				reports = append(reports, reply.Value)
 			}
 		}
-		cluster, node := n.api.CallerTable().Judge(reports, n.opts.clock())
+		cluster, node := n.api.Edge.CallerTable().Judge(reports, n.opts.clock())
 		n.callers.Store(&callerCounts{cluster, node})
 		select {
 		case <-tick.Next(judgeCallers):
@@ -66,11 +66,11 @@ func (n *Node) restoreCallers() {
 	if err := n.data.ReadCallers(&report); err != nil {
 		n.log.Warn("the callers from before this start are not known", "component", "storage", "error", err)
 	}
-	n.api.CallerTable().Restore(report, n.opts.clock())
+	n.api.Edge.CallerTable().Restore(report, n.opts.clock())
 }
 
 func (n *Node) storeCallers() {
-	report := n.api.CallerTable().Report(n.opts.clock())
+	report := n.api.Edge.CallerTable().Report(n.opts.clock())
 	if report.Empty() {
 		return
 	}

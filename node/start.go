@@ -237,7 +237,7 @@ func Open(ctx context.Context, cfg config.Config, opts ...Option) (_ *Node, err 
 	})
 	n.wg.Go(n.watchReady)
 	n.wg.Go(func() { n.domains.Run(n.ctx) })
-	n.wg.Go(func() { n.api.Usage().Run(n.ctx) })
+	n.wg.Go(func() { n.api.Usage.Run(n.ctx) })
 	return n, nil
 }
 
@@ -365,7 +365,7 @@ func (n *Node) listen() error {
 	}
 	n.restoreCallers()
 	n.accessLog = accesslog.Start(accesslog.Config{
-		Records: n.api.RequestLog(), Running: n.api.EarlierRequests, Node: cmp.Or(n.cfg.Name, n.data.NodeID),
+		Records: n.api.Edge.RequestLog(), Running: n.api.Edge.EarlierRequests, Node: cmp.Or(n.cfg.Name, n.data.NodeID),
 		Room: n.disks.OptionalRoom, Clock: n.opts.clock, Log: n.log.With("component", "access_log"), Created: n.data.Give,
 	}, n.cfg.AccessLog)
 	if err := n.listenGRPC(); err != nil { // before the admin listener, whose metrics include it
@@ -519,7 +519,7 @@ func (n *Node) startLimiter(ctx context.Context, removed error) error {
 			return fmt.Errorf("read cluster secrets: %w", err)
 		}
 		if secrets != nil {
-			if err := n.replica.OnFreshState(ctx, n.api.CheckSecrets); err != nil {
+			if err := n.replica.OnFreshState(ctx, n.api.Operator.CheckSecrets); err != nil {
 				return fmt.Errorf("%w; put it into secrets.previous_key_file: `sluice secret status` at another node names it", err)
 			}
 			n.rotation.Confirm()

@@ -38,7 +38,7 @@ func (n *Node) Drain(ctx context.Context) error {
 		// Leaving may use the time that the requests did not need, and loses none if they needed more.
 		drainTime := max(time.Since(began), n.cfg.HTTP.DrainDelay.D()+n.cfg.HTTP.DrainTimeout.D())
 		deadline := began.Add(drainTime + departure.LeaveTime)
-		n.sendLastCounts(ctx, lastCountsStopping, n.api.Usage().Flush)
+		n.sendLastCounts(ctx, lastCountsStopping, n.api.Usage.Flush)
 		if n.cfg.LeaveOnStop {
 			if n.contents.Differs() {
 				n.log.Warn("this node stays a member and keeps its data, because its contents differ from other nodes'")

@@ -63,7 +63,7 @@ func (n *Node) registerUsage(s *peer.Server) {
 		if n.limits.Limiter() == nil { // peers are served before the API exists
 			return usage.Answer{}, state.ErrUnavailable
 		}
-		return n.api.Usage().Answer(ctx, q), nil
+		return n.api.Usage.Answer(ctx, q), nil
 	})
 }
 
@@ -121,7 +121,7 @@ func (o *overdueMembers) ask(wait, life context.Context, id string, call func(co
 // pruneQuotas deletes unused quotas and old periods whenever this node leads, until ctx ends.
 func (n *Node) pruneQuotas(ctx context.Context) {
 	p := quotas.Pruner{
-		Subject: n.api.Subject,
+		Subject: n.api.Operator.Subject,
 		View:    n.fsm.View(), Propose: n.replica.Propose, Clock: n.opts.clock, Log: n.log.With("component", "limiter"),
 		Leads: func() bool { return n.replica.LeaderID() == n.data.NodeID }, ClockConfirmed: n.time.Confirmed,
 		Retention: cmp.Or(n.cfg.Usage.Retention.D(), usage.DefaultRetention),
@@ -149,6 +149,6 @@ func (n *Node) sendLastCounts(parent context.Context, timeout time.Duration, flu
 
 // stopForGood is stopServing for a node that leaves the cluster.
 func (n *Node) stopForGood(ctx context.Context) error {
-	defer n.sendLastCounts(ctx, lastCountsLeaving, n.api.Usage().Leave)
+	defer n.sendLastCounts(ctx, lastCountsLeaving, n.api.Usage.Leave)
 	return n.stopServing(ctx)
 }

@@ -14,7 +14,6 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/internal/testhook"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -45,8 +44,8 @@ func (heldWorker) Scrypt(_, _ []byte, _, _ uint32, _, _ uint8) ([]byte, error) {
 // holdHashSlots keeps all workers busy until release is called. w is the server's HashWorker.
 func holdHashSlots(srv *authapi.Server, w heldWorker) (release func()) {
 	released := make(chan struct{})
-	for range srv.Passwords().Workers {
-		go testhook.Inspect(srv).Passwords.Hash(context.Background(), heldPassword)
+	for range srv.Passwords.Count().Workers {
+		go srv.Passwords.Hash(context.Background(), heldPassword)
 		w <- released
 	}
 	return func() { close(released) }
@@ -281,7 +280,7 @@ func TestLogin_UnknownUserWaitsForAWorkerToo(t *testing.T) {
 			}
 		}()
 	}
-	apitest.Eventually(t, "three sign-ins in the queue", func() bool { return e.Server.Passwords().Waiting == 3 })
+	apitest.Eventually(t, "three sign-ins in the queue", func() bool { return e.Server.Passwords.Count().Waiting == 3 })
 	release()
 	wg.Wait()
 }
@@ -300,7 +299,7 @@ func TestPasswords_FullQueueIsOverloaded(t *testing.T) {
 			e.Login(p)
 		}()
 	}
-	apitest.Eventually(t, "two sign-ins in the queue", func() bool { return e.Server.Passwords().Waiting == 2 })
+	apitest.Eventually(t, "two sign-ins in the queue", func() bool { return e.Server.Passwords.Count().Waiting == 2 })
 	before := e.Limits.Refunded()
 	a := e.Send("POST", "/api/v1/auth/login", "", object{"username": p.Name, "password": apitest.GoodPassword})
 	e.Want(a, 503, "overloaded")

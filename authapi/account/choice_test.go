@@ -28,7 +28,7 @@ func TestChoice_RolePlanAndAudit(t *testing.T) {
 	e.Want(e.Send("POST", "/api/v1/auth/login", "", object{"username": p.Name, "password": "wrong", "organization_id": team}), 401, "invalid_credentials")
 	e.Join(p, team, state.RoleViewer)
 	for org, plan := range map[string]string{team: "small", p.Org: "big"} {
-		if _, err := e.Server.SetPlan(t.Context(), operator.Operator{}, org, plan); err != nil {
+		if _, err := e.Server.Operator.SetPlan(t.Context(), operator.Operator{}, org, plan); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -42,7 +42,7 @@ func TestDeleteAccount(t *testing.T) {
 	if len(events) != 1 || events[0]["subject"].(object)["id"] != p.ID || events[0]["detail"].(object)["reason"] != "account_deleted" {
 		t.Errorf("events = %v", events)
 	}
-	if u, err := e.Server.FindUser(p.ID); err != nil || u.Username != "" || u.Email != "" || u.DeletedAt == nil || u.HasPassword {
+	if u, err := e.Server.Operator.FindUser(p.ID); err != nil || u.Username != "" || u.Email != "" || u.DeletedAt == nil || u.HasPassword {
 		t.Errorf("record: %+v, %v", u, err)
 	}
 	var got []string

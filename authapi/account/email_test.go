@@ -178,7 +178,7 @@ func TestEmail_ACodeTakesTheAddressFromALockedAccount(t *testing.T) {
 func TestEmail_EveryCodeEnds(t *testing.T) {
 	t.Parallel()
 	setEmail := func(e mailer, p apitest.Person, address string) {
-		if _, err := e.Server.Repairs().SetEmail(e.T.Context(), apitest.Operator, p.ID, address); err != nil {
+		if _, err := e.Server.Operator.SetEmail(e.T.Context(), apitest.Operator, p.ID, address); err != nil {
 			e.T.Fatal(err)
 		}
 	}
@@ -314,7 +314,7 @@ func TestLocked_TheAddressComesBeforeASecondFactor(t *testing.T) {
 func TestLocked_OnlyWhoRegisters(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, requireVerified)
-	made, err := e.Server.CreateUser(t.Context(), apitest.Operator, "made", "made@example.com")
+	made, err := e.Server.Operator.CreateUser(t.Context(), apitest.Operator, "made", "made@example.com", false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -326,11 +326,11 @@ func TestLocked_OnlyWhoRegisters(t *testing.T) {
 	// Without [mail], only an operator's explicit word opens the account.
 	p := e.Register()
 	token := useCode(e, p.Name, resetCode(e, p), nextPassword).Object(t)["token"].(string)
-	if user, err := e.Server.Repairs().SetEmail(t.Context(), apitest.Operator, p.ID, "typo@example.com"); err != nil || !user.MustVerifyEmail {
+	if user, err := e.Server.Operator.SetEmail(t.Context(), apitest.Operator, p.ID, "typo@example.com"); err != nil || !user.MustVerifyEmail {
 		t.Fatalf("after a correction, the user is %+v (%v), want a locked one", user, err)
 	}
 	e.Want(e.VerifyBearer(token), 403, "email_unverified")
-	if _, err := e.Server.Repairs().SetVerifiedEmail(t.Context(), apitest.Operator, p.ID, "Typo@example.com"); err != nil {
+	if _, err := e.Server.Operator.SetVerifiedEmail(t.Context(), apitest.Operator, p.ID, "Typo@example.com"); err != nil {
 		t.Fatal(err)
 	}
 	e.Want(e.VerifyBearer(token), 200, "")

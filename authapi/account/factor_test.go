@@ -179,7 +179,7 @@ func TestFactor_ANewPasswordRestartsTheGuesses(t *testing.T) {
 			return object{"password": resetCode(e, p), "new_password": nextPassword}
 		},
 		"operator": func(e *apitest.API, p apitest.Person, _ device) object {
-			made, err := e.Server.SetOneTimePassword(e.T.Context(), apitest.Operator, p.Name)
+			made, err := e.Server.Operator.SetOneTimePassword(e.T.Context(), apitest.Operator, p.Name)
 			if err != nil {
 				e.T.Fatal(err)
 			}
@@ -237,7 +237,7 @@ func TestFactor_ResetsDoNotSkipIt(t *testing.T) {
 	p := e.Register()
 	d := enrol(e, p.Token)
 	oneTime := func(cleanup account.Cleanup) string {
-		made, err := e.Server.ResetPassword(t.Context(), operator.Operator{}, p.Name, cleanup)
+		made, err := e.Server.Operator.ResetPassword(t.Context(), operator.Operator{}, p.Name, cleanup)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -294,7 +294,7 @@ func TestFactor_Required(t *testing.T) {
 	e := apitest.StartAccounts(t, func(c *authapi.Config) { c.Auth.RequireSecondFactor = true })
 	p := e.Register()
 	e.Want(e.VerifyBearer(p.Token), 403, "second_factor_required")
-	if report, err := e.Server.CheckCredential(p.Token); err != nil || report.Valid || !strings.Contains(report.Reason, "second factor") {
+	if report, err := e.Server.Edge.CheckCredential(p.Token); err != nil || report.Valid || !strings.Contains(report.Reason, "second factor") {
 		t.Errorf("the check of the token says %+v, %v; want a refusal for the second factor", report, err)
 	}
 	d := enrol(e, p.Token)
@@ -319,12 +319,12 @@ func TestFactor_SurvivesANewKeyAtRest(t *testing.T) {
 	}
 	p := e.Register()
 	d := enrol(e, p.Token)
-	if err := e.Server.RotateSecretsKey(t.Context(), operator.Operator{}, "new", sealer.AddKey()); err != nil {
+	if err := e.Server.Operator.RotateSecretsKey(t.Context(), operator.Operator{}, "new", sealer.AddKey()); err != nil {
 		t.Fatal(err)
 	}
 	for range 10 {
 		e.Clock.Advance(31 * time.Second)
-		if err := e.Server.Maintain(t.Context()); err != nil {
+		if err := e.Server.Operator.Maintain(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -343,9 +343,9 @@ func TestNoPasswords(t *testing.T) {
 		x.Want(x.Send("POST", "/api/v1/auth/"+call, token, object{}), 403, "passwords_disabled")
 	}
 	x.Want(x.Send("DELETE", "/api/v1/auth/identities/google", token, nil), 409, "last_sign_in")
-	created, create := x.Server.CreateUser(t.Context(), operator.Operator{}, "bob", "bob@example.com")
-	_, reset := x.Server.IssueResetCode(t.Context(), operator.Operator{}, "ada")
-	replaced, set := x.Server.SetOneTimePassword(t.Context(), operator.Operator{}, "bob")
+	created, create := x.Server.Operator.CreateUser(t.Context(), operator.Operator{}, "bob", "bob@example.com", false)
+	_, reset := x.Server.Operator.IssueResetCode(t.Context(), operator.Operator{}, "ada")
+	replaced, set := x.Server.Operator.SetOneTimePassword(t.Context(), operator.Operator{}, "bob")
 	if create != nil || set != nil || reset == nil {
 		t.Errorf("create: %v, set a password: %v, reset code: %v; want only the reset code to be refused", create, set, reset)
 	}
@@ -353,7 +353,7 @@ func TestNoPasswords(t *testing.T) {
 		t.Errorf("an operator got the passwords %q and %q, want none because they cannot work", created.Password, replaced.Password)
 	}
 	enrol(x.API, token)
-	if made, err := x.Server.ResetPassword(t.Context(), operator.Operator{}, "ada", account.Cleanup{SecondFactor: true}); err != nil || made.Password != "" {
+	if made, err := x.Server.Operator.ResetPassword(t.Context(), operator.Operator{}, "ada", account.Cleanup{SecondFactor: true}); err != nil || made.Password != "" {
 		t.Errorf("remove the factor: %+v, %v", made, err)
 	}
 	x.Want(x.SignIn(x.Browser(), "google", ""), 200, "")

@@ -67,7 +67,7 @@ func TestFirstProof_GivesNoSellerAway(t *testing.T) {
 			e.Join(p, team, tt.role)
 			e.Import(object{"type": "organization", "id": team, "seller": tt.seller})
 			if tt.verified {
-				if _, err := e.Server.Repairs().SetVerifiedEmail(t.Context(), apitest.Operator, p.ID, p.Email); err != nil {
+				if _, err := e.Server.Operator.SetVerifiedEmail(t.Context(), apitest.Operator, p.ID, p.Email); err != nil {
 					t.Fatal(err)
 				}
 			}

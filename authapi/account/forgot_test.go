@@ -36,7 +36,7 @@ func TestForgot_ShowsNoAccount(t *testing.T) {
 	t.Parallel()
 	e := startMailer(t)
 	known, disabled, observer := e.Register(), e.Register(), e.Register()
-	if _, err := e.Server.SetUserDisabled(t.Context(), apitest.Operator, disabled.ID, true, ""); err != nil {
+	if _, err := e.Server.Operator.SetUserDisabled(t.Context(), apitest.Operator, disabled.ID, true, ""); err != nil {
 		t.Fatal(err)
 	}
 	e.Ready("google").IDP.Set(idp.User{Subject: "1", Name: "federated", Email: "federated@example.com"})

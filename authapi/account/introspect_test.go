@@ -301,7 +301,7 @@ func TestDocuments_AreCached(t *testing.T) {
 		}
 	}
 	tag := e.Do("GET", "/.well-known/jwks.json", "").Header.Get("ETag")
-	if _, err := e.Server.RotateSigningKey(t.Context(), operator.Operator{}); err != nil {
+	if _, err := e.Server.Operator.RotateSigningKey(t.Context(), operator.Operator{}); err != nil {
 		t.Fatal(err)
 	}
 	if n := e.Do("GET", "/.well-known/jwks.json", "", "If-None-Match", tag); n.Status != 200 {

@@ -20,7 +20,7 @@ func TestKeyToken_VerifiesByJWKS(t *testing.T) {
 		p := e.Register()
 		key := e.CreateKey(p.Token, p.Org, "events:read")
 		old := e.KeyToken(key, "")
-		if _, err := e.Server.RotateSigningKey(t.Context(), operator.Operator{}); err != nil {
+		if _, err := e.Server.Operator.RotateSigningKey(t.Context(), operator.Operator{}); err != nil {
 			t.Fatal(err)
 		}
 		cached := e.Do("GET", "/.well-known/jwks.json", "")

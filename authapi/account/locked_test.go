@@ -10,6 +10,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/idp"
+	"sluice/authapi/operator"
 	"sluice/raftfsm/state"
 )
 
@@ -34,16 +35,16 @@ func TestLocked_LosesItsAddress(t *testing.T) {
 		take    func(e mailer, address string)
 	}{
 		"user create": {state.TypeRegisterUser, func(e mailer, address string) {
-			e.Server.CreateUser(e.T.Context(), apitest.Operator, "made", address)
+			e.Server.Operator.CreateUser(e.T.Context(), apitest.Operator, "made", address, false)
 		}},
 		"user set-email": {state.TypeSetEmail, func(e mailer, address string) {
-			e.Server.Repairs().SetEmail(e.T.Context(), apitest.Operator, e.Register().ID, address)
+			e.Server.Operator.SetEmail(e.T.Context(), apitest.Operator, e.Register().ID, address)
 		}},
 		"user set-email --verified": {state.TypeVerifyEmail, func(e mailer, address string) {
-			e.Server.Repairs().SetVerifiedEmail(e.T.Context(), apitest.Operator, e.Register().ID, address)
+			e.Server.Operator.SetVerifiedEmail(e.T.Context(), apitest.Operator, e.Register().ID, address)
 		}},
 		"import": {state.TypeImportAccounts, func(e mailer, address string) {
-			e.Server.Import(e.T.Context(), strings.NewReader(apitest.Encode(object{"type": "user", "email": address})), 1, false)
+			e.Server.Operator.Importer(operator.Operator{}).Import(e.T.Context(), strings.NewReader(apitest.Encode(object{"type": "user", "email": address})), 1, false)
 		}},
 		"provider": {state.TypeRegisterIdentity, func(e mailer, address string) { e.signInAs("1", address, true, "") }},
 		"new address at the provider": {state.TypeSetEmail, func(e mailer, address string) {
@@ -68,7 +69,7 @@ func TestLocked_LosesItsAddress(t *testing.T) {
 				}
 				e.Cluster.PutUser(*user)
 				way.take(e, p.Email)
-				now, err := e.Server.FindUser(p.Email)
+				now, err := e.Server.Operator.FindUser(p.Email)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -78,7 +79,7 @@ func TestLocked_LosesItsAddress(t *testing.T) {
 				if got := len(e.EveryEvent(map[string]string{"event": "user.email_lost"}).Data); got != want {
 					t.Errorf("got %d events, want %d", got, want)
 				}
-				if _, err := e.Server.FindUser(p.Name); err != nil {
+				if _, err := e.Server.Operator.FindUser(p.Name); err != nil {
 					t.Errorf("got %v, want the account to stay", err)
 				}
 			})
@@ -141,7 +142,7 @@ func TestLocked_ACorrectionLosesItsRaces(t *testing.T) {
 			code := e.inbox.Next(p.Email).Code()
 			e.Cluster.BeforeNext(state.TypeSetEmail, func() { first(e, p, code) })
 			e.Want(e.Send("POST", emailPath, p.Token, object{"email": next, "password": apitest.GoodPassword}), status, "")
-			if user, err := e.Server.FindUser(p.ID); err != nil || user.Email != p.Email {
+			if user, err := e.Server.Operator.FindUser(p.ID); err != nil || user.Email != p.Email {
 				t.Errorf("got the address %q (%v), want %q", user.Email, err, p.Email)
 			}
 		})

@@ -6,6 +6,7 @@ import (
 
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/idp"
+	"sluice/authapi/operator"
 	"sluice/authapi/web"
 )
 
@@ -23,10 +24,10 @@ func TestEmail_OfSomebodyElse(t *testing.T) {
 		}
 		x.Want(x.Send("POST", "/api/v1/auth/login", "", object{"username": email, "password": apitest.GoodPassword}), 401, "invalid_credentials")
 		x.Want(x.Send("POST", "/api/v1/organizations/"+org+"/members", token, object{"username": email, "role": "member"}), 404, "not_found")
-		if u, err := x.Server.FindUser(email); err == nil {
+		if u, err := x.Server.Operator.FindUser(email); err == nil {
 			t.Errorf("%q: an operator finds %+v", email, u)
 		}
-		report, err := x.Server.Import(t.Context(), strings.NewReader(apitest.Encode(object{"type": "user", "username": "other", "email": email})), 1, false)
+		report, err := x.Server.Operator.Importer(operator.Operator{}).Import(t.Context(), strings.NewReader(apitest.Encode(object{"type": "user", "username": "other", "email": email})), 1, false)
 		if err != nil || report.Failed != 1 || !strings.Contains(report.Errors[0].Detail, "email") {
 			t.Errorf("%q: import %+v, %v", email, report, err)
 		}
@@ -66,7 +67,7 @@ func TestEmail_Unseen(t *testing.T) {
 	u.Email = "x\u009b1a\u202e@example.com"
 	e.Cluster.PutUser(*u)
 	e.Want(e.Send("POST", "/api/v1/auth/login", "", object{"username": "X\u009b1A\u202e@example.com", "password": apitest.GoodPassword}), 200, "")
-	if found, err := e.Server.FindUser(u.Email); err != nil || found.ID != p.ID {
+	if found, err := e.Server.Operator.FindUser(u.Email); err != nil || found.ID != p.ID {
 		t.Errorf("an operator finds %+v, %v", found, err)
 	}
 }
@@ -87,11 +88,11 @@ func TestSignIn_AnySpelling(t *testing.T) {
 				t.Errorf("%s %+q: %d %s", field, name, a.Status, a.Body)
 			}
 		}
-		if found, err := e.Server.FindUser(name); err != nil || found.ID != user["id"] {
+		if found, err := e.Server.Operator.FindUser(name); err != nil || found.ID != user["id"] {
 			t.Errorf("%+q: an operator finds %+v, %v", name, found, err)
 		}
 	}
-	if found, err := e.Server.FindUser(user["id"].(string) + " "); err != nil || found.ID != user["id"] {
+	if found, err := e.Server.Operator.FindUser(user["id"].(string) + " "); err != nil || found.ID != user["id"] {
 		t.Errorf("by id: %+v, %v", found, err)
 	}
 	for _, email := range []string{"ada@MU\u0308LLER.example", "ada@xn--mller-kva.example"} {
@@ -149,7 +150,7 @@ func TestEmail_OfAProvider(t *testing.T) {
 	x := apitest.StartOAuth(t, nil).Ready("google")
 	x.IDP.Set(idp.User{Subject: "1", Name: "ada", Email: "Ada@m\u00fcller.example"})
 	x.Want(x.SignIn(x.Browser(), "google", ""), 200, "")
-	if u, err := x.Server.FindUser("ada@xn--mller-kva.example"); err != nil || u.Username != "ada" {
+	if u, err := x.Server.Operator.FindUser("ada@xn--mller-kva.example"); err != nil || u.Username != "ada" {
 		t.Errorf("%+v, %v", u, err)
 	}
 }

@@ -25,7 +25,7 @@ func TestRegistration_Closed(t *testing.T) {
 		t.Fatalf("users = %v, %v", users, err)
 	}
 
-	made, err := x.Server.CreateUser(t.Context(), operator.Operator{Name: "olga"}, "Ada", "ada@example.com")
+	made, err := x.Server.Operator.CreateUser(t.Context(), operator.Operator{Name: "olga"}, "Ada", "ada@example.com", false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +53,7 @@ func TestCreateUser_Refusals(t *testing.T) {
 		{"new", "", "invalid_input"},
 	} {
 		var problem *web.Problem
-		if _, err := e.Server.CreateUser(t.Context(), operator.Operator{}, c.name, c.email); !errors.As(err, &problem) || problem.Code != c.code {
+		if _, err := e.Server.Operator.CreateUser(t.Context(), operator.Operator{}, c.name, c.email, false); !errors.As(err, &problem) || problem.Code != c.code {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}

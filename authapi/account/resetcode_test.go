@@ -12,7 +12,7 @@ import (
 
 func resetCode(e *apitest.API, p apitest.Person) string {
 	e.T.Helper()
-	made, err := e.Server.IssueResetCode(e.T.Context(), operator.Operator{Name: "shop"}, strings.ToUpper(p.Email))
+	made, err := e.Server.Operator.IssueResetCode(e.T.Context(), operator.Operator{Name: "shop"}, strings.ToUpper(p.Email))
 	if err != nil || made.Email != p.Email {
 		e.T.Fatalf("a code for %s: %+v, %v", p.Email, made, err)
 	}
@@ -61,12 +61,12 @@ func TestResetCode_Ends(t *testing.T) {
 	e.Want(useCode(e, p.Name, code, nextPassword), 401, "invalid_credentials")
 
 	code = resetCode(e, p)
-	if _, err := e.Server.SetUserDisabled(t.Context(), operator.Operator{}, p.ID, true, ""); err != nil {
+	if _, err := e.Server.Operator.SetUserDisabled(t.Context(), operator.Operator{}, p.ID, true, ""); err != nil {
 		t.Fatal(err)
 	}
 	e.Want(useCode(e, p.Name, code, nextPassword), 401, "invalid_credentials")
 	for _, name := range []string{p.Name, "unknown"} {
-		if _, err := e.Server.IssueResetCode(t.Context(), operator.Operator{}, name); err == nil {
+		if _, err := e.Server.Operator.IssueResetCode(t.Context(), operator.Operator{}, name); err == nil {
 			t.Errorf("%s got a code", name)
 		}
 	}
@@ -108,7 +108,7 @@ func TestSignInGuard_RestartsWithANewPassword(t *testing.T) {
 	e.Want(useCode(e, p.Name, resetCode(e, p), apitest.GoodPassword), 200, "")
 	e.Login(p)
 	lockOut()
-	made, err := e.Server.SetOneTimePassword(t.Context(), operator.Operator{}, p.Name)
+	made, err := e.Server.Operator.SetOneTimePassword(t.Context(), operator.Operator{}, p.Name)
 	if err != nil {
 		t.Fatal(err)
 	}

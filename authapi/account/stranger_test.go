@@ -130,7 +130,7 @@ func (g *game) signInWithProvider(p *player, query string) bool {
 
 // holder returns the account that has an address, or the zero value.
 func (g *game) holder(address string) operator.User {
-	user, _ := g.Server.FindUser(address)
+	user, _ := g.Server.Operator.FindUser(address)
 	return user
 }
 
@@ -221,7 +221,9 @@ var moves = map[string]func(g *game, p *player, s session) bool{
 	},
 	"be created": func(g *game, p *player, _ session) bool {
 		address := pick(g, p.mailboxes)
-		return g.give(address, func() { g.Server.CreateUser(g.T.Context(), apitest.Operator, fmt.Sprint("made", g.step), address) })
+		return g.give(address, func() {
+			g.Server.Operator.CreateUser(g.T.Context(), apitest.Operator, fmt.Sprint("made", g.step), address, false)
+		})
 	},
 	"be imported": func(g *game, p *player, _ session) bool {
 		address := pick(g, p.mailboxes)

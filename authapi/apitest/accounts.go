@@ -25,7 +25,6 @@ import (
 	"sluice/authapi/account/password"
 	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/credential"
-	"sluice/authapi/internal/testhook"
 	"sluice/raftfsm/state"
 )
 
@@ -47,7 +46,7 @@ func StartAccounts(t *testing.T, change func(*authapi.Config)) *API {
 			change(cfg)
 		}
 	})
-	if err := e.Server.Maintain(t.Context()); err != nil {
+	if err := e.Server.Operator.Maintain(t.Context()); err != nil {
 		t.Fatalf("Maintain: %v", err)
 	}
 	return e
@@ -125,15 +124,14 @@ func (e *API) WantUser(token, username string) (userID string) {
 // SignedIn puts a user with a session into the cluster, and returns an access token.
 func SignedIn(tb testing.TB, srv *authapi.Server, cluster *authtest.Cluster) string {
 	tb.Helper()
-	if err := srv.Maintain(context.Background()); err != nil {
+	if err := srv.Operator.Maintain(context.Background()); err != nil {
 		tb.Fatalf("Maintain: %v", err)
 	}
 	cluster.PutUser(state.User{ID: "usr_1", Username: "ann", PersonalOrg: "org_ann", CreatedAt: 1})
 	cluster.PutOrganization(state.Organization{ID: "org_ann", Personal: true, CreatedAt: 1})
 	cluster.PutMembership(state.Membership{OrganizationID: "org_ann", UserID: "usr_1", Role: state.RoleOwner})
 	cluster.PutSession(state.Session{ID: "ses_1", UserID: "usr_1", CreatedAt: 1, ExpiresAt: Epoch.AddDate(50, 0, 0).UnixMilli()})
-	parts := testhook.Inspect(srv)
-	token, _, err := parts.Credentials.Tokens().Issue("usr_1", "ses_1", "org_ann", parts.Clock())
+	token, _, err := srv.Credentials.Tokens().Issue("usr_1", "ses_1", "org_ann", cluster.Clock.Now())
 	if err != nil {
 		tb.Fatalf("issue token: %v", err)
 	}
@@ -142,7 +140,7 @@ func SignedIn(tb testing.TB, srv *authapi.Server, cluster *authtest.Cluster) str
 
 // Claims verifies an access token at the server's time and returns its claims.
 func (e *API) Claims(token string) (credential.Claims, error) {
-	return testhook.Inspect(e.Server).Credentials.Tokens().Verify([]byte(token), e.now())
+	return e.Server.Credentials.Tokens().Verify([]byte(token), e.now())
 }
 
 // Introspect asks about a token (RFC 7662) and requires a 200.

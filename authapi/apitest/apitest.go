@@ -10,8 +10,6 @@
 // the whole API. A helper belongs here only if the tests of several packages need it.
 //
 // With the build tag contract, every request that [API.Do] sends and every response must match the OpenAPI document.
-//
-// Importing the package lowers the minimum cost of password hashes in the whole program. Only tests may import it.
 package apitest
 
 import (
@@ -21,11 +19,7 @@ import (
 	"runtime"
 	"strconv"
 	"testing"
-
-	"sluice/authapi/internal/testhook"
 )
-
-func init() { testhook.PasswordFloor = CheapArgon2 }
 
 // Main runs a package's tests and exits.
 func Main(m *testing.M) {

@@ -12,14 +12,10 @@ import (
 	"time"
 
 	"github.com/valyala/fasthttp"
-
-	"sluice/authapi/internal/testhook"
 )
 
 // bubbleNetwork is the network of the running [InBubble], or nil.
 var bubbleNetwork atomic.Pointer[network]
-
-func init() { testhook.Dial = dial }
 
 // InBubble runs test under [synctest.Test], with a network in memory. Time passes only while all goroutines wait, so a stall of the
 // machine cannot reach a timeout. The test must get its connections from this package: servers, [Listen], [Dial] and [StartUpstream].

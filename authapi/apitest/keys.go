@@ -136,7 +136,7 @@ func (e *API) WantKeys(what string, status int, keys ...Object) {
 // KeyUsage sends what the server has counted, and returns what the cluster has stored about the use of the key with this id.
 func (e *API) KeyUsage(key string) state.KeyUsage {
 	e.T.Helper()
-	if err := e.Server.Usage().Flush(e.T.Context()); err != nil {
+	if err := e.Server.Usage.Flush(e.T.Context()); err != nil {
 		e.T.Fatal(err)
 	}
 	list, err := e.Cluster.KeyUsage(key)

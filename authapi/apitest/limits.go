@@ -78,12 +78,12 @@ func LimitsWithoutLog(tb testing.TB, clock cluster.Clock) *authtest.Real {
 // Decisions returns what a policy has decided on the server.
 func Decisions(t *testing.T, srv *authapi.Server, name string) policy.DecisionCount {
 	t.Helper()
-	for _, d := range srv.Decisions() {
+	for _, d := range srv.Edge.Live().Decisions() {
 		if d.Policy == name {
 			return d
 		}
 	}
-	t.Fatalf("no policy %q in %+v", name, srv.Decisions())
+	t.Fatalf("no policy %q in %+v", name, srv.Edge.Live().Decisions())
 	return policy.DecisionCount{}
 }
 

@@ -6,7 +6,6 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apiconfig"
 	"sluice/authapi/apitest/authtest"
-	"sluice/authapi/internal/testhook"
 )
 
 // MailLink is the page that the links of [StartWithMail] lead to.
@@ -27,6 +26,6 @@ func StartWithMail(t *testing.T, change func(*authapi.Config)) (*API, *authtest.
 // AwaitMail waits until no mail is queued. After that, a test can tell that a mail was not sent.
 func (e *API) AwaitMail() {
 	e.T.Helper()
-	testhook.Inspect(e.Server).AwaitAccounts()
-	Eventually(e.T, "no mail is queued", func() bool { return e.Server.Mail().Status().Queued == 0 })
+	e.Server.Accounts.Wait()
+	Eventually(e.T, "no mail is queued", func() bool { return e.Server.Mail.Status().Queued == 0 })
 }

@@ -72,7 +72,7 @@ func (e *API) OperatorEvents(name string) []state.AuditEvent {
 // EveryEvent returns the operators' view of the audit log, newest first.
 func (e *API) EveryEvent(query map[string]string) operator.AuditPage {
 	e.T.Helper()
-	page, err := e.Server.AuditLog(func(name string) string { return query[name] })
+	page, err := e.Server.Operator.AuditLog(func(name string) string { return query[name] })
 	if err != nil {
 		e.T.Fatalf("AuditLog: %v", err)
 	}
@@ -92,7 +92,7 @@ func (e *API) Import(lines ...any) operator.ImportReport {
 	var reports [2]operator.ImportReport
 	for i, dryRun := range []bool{true, false} {
 		var err error
-		if reports[i], err = e.Server.Import(e.T.Context(), strings.NewReader(text.String()), 1, dryRun); err != nil {
+		if reports[i], err = e.Server.Operator.Importer(operator.Operator{}).Import(e.T.Context(), strings.NewReader(text.String()), 1, dryRun); err != nil {
 			e.T.Fatal(err)
 		}
 	}

@@ -13,7 +13,6 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/edge"
-	"sluice/authapi/internal/testhook"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
 	"sluice/authapi/usage/meter"
@@ -44,6 +43,7 @@ func NewConfig(change func(*authapi.Config)) (authapi.Config, *authtest.Cluster,
 		State: cluster, Cluster: cluster, Limits: limits, Sealer: authtest.NewSealer(), Clock: clock.Now, Nodes: new(alone),
 		Version: "1.2.3", NodeID: "node-a", Limit: policy.DefaultLimits(), ReadTimeout: ServerTimeout, WriteTimeout: ServerTimeout,
 	}
+	cfg.PasswordFloor, cfg.Dial = CheapArgon2, dial
 	cfg.Auth.Invitations = new(false) // tests add members in one call
 	cfg.Usage.Table = cluster
 	cfg.Usage.Meter, _ = meter.Open("", "", Epoch) // in memory, it cannot fail
@@ -78,7 +78,7 @@ func Start(t *testing.T, change func(*authapi.Config)) *API {
 		t.Fatalf("New: %v", err)
 	}
 	if nodes, ok := cfg.Nodes.(*alone); ok {
-		nodes.edge, nodes.limits = testhook.Inspect(srv).Edge, cfg.Limits
+		nodes.edge, nodes.limits = srv.Edge, cfg.Limits
 	}
 	ln, err := listen()
 	if err != nil {
@@ -123,7 +123,7 @@ func awaitIssuers(t *testing.T, srv *authapi.Server) {
 	pending := func(c issuer.Count) bool {
 		return strings.HasPrefix(c.Issuer, "http://127.0.0.1:") && c.Keys == 0 && c.Fetches == 0
 	}
-	Eventually(t, "the first fetch of each issuer's keys", func() bool { return !slices.ContainsFunc(srv.Issuers(), pending) })
+	Eventually(t, "the first fetch of each issuer's keys", func() bool { return !slices.ContainsFunc(srv.Credentials.Issuers().Counts(), pending) })
 }
 
 // StartRealTime is [Start] for a server without a Clock, as on a node. A fake clock would hide where a request's time comes
@@ -150,7 +150,7 @@ type RouteRow struct {
 // RouteRows returns the server's route table.
 func RouteRows(srv *authapi.Server) []RouteRow {
 	var rows []RouteRow
-	for _, r := range testhook.Inspect(srv).Routes() {
+	for _, r := range srv.Routes() {
 		rows = append(rows, RouteRow{
 			Method: r.Method, Pattern: r.Pattern, Credential: r.Auth != edge.AuthNone && r.Auth != edge.AuthRule,
 			AnyQuery: slices.Equal(r.Query, edge.AnyQuery), Query: r.Query, Layer: r.Layer,

@@ -49,11 +49,11 @@ func (e *API) EveryWay(method, path string, headers ...string) map[string]Answer
 	headers = slices.Clip(headers)
 	d := &edge.Description{Method: method, Host: "a.example", Path: path}
 	for pair := range slices.Chunk(headers, 2) {
-		if name := strings.ToLower(pair[0]); e.Server.ReadsHeader(name) {
+		if name := strings.ToLower(pair[0]); e.Server.Edge.ReadsHeader(name) {
 			d.Headers = append(d.Headers, web.HeaderPair{Name: name, Value: pair[1]})
 		}
 	}
-	grpc := e.Server.CheckDescribed(d)
+	grpc := e.Server.Edge.CheckDescribed(d)
 	return map[string]Answer{
 		"gateway":   e.Do(method, path, "", append(headers, "Host", d.Host)...),
 		"forwarded": e.Described(method, path, headers...),

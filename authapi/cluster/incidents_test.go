@@ -15,14 +15,13 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/credential"
-	"sluice/authapi/internal/testhook"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
 
 // flushIncidents writes the incidents that are due, as the server's timer does.
 func flushIncidents(t *testing.T, srv *authapi.Server) {
-	testhook.Inspect(srv).Incidents.Flush(t.Context(), false)
+	srv.Incidents.Flush(t.Context(), false)
 }
 
 // auditedIncidents are the events of a kind in the whole log, newest first.

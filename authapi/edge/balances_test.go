@@ -42,7 +42,7 @@ func TestBalance_ForwardAuth(t *testing.T) {
 			t.Errorf("got %v, want a balance of 2", a.Header)
 		}
 	}
-	if a := e.Server.CheckDescribed(&edge.Description{Method: "GET", Host: "example.com", Path: "/a"}); a.Status != 403 {
+	if a := e.Server.Edge.CheckDescribed(&edge.Description{Method: "GET", Host: "example.com", Path: "/a"}); a.Status != 403 {
 		t.Errorf("Envoy's check: got %d, want 403", a.Status)
 	}
 	e.Want(check("POST"), 403, "insufficient_scope")

@@ -43,7 +43,7 @@ func TestBlocked_OnEveryWayIn(t *testing.T) {
 			}
 			apitest.WantFields(t, e.VerifyKey(service, apitest.Object{"credential": secret, "ip": from}), apitest.Object{"valid": false, "code": "address_blocked"})
 		}
-		got := e.Server.CheckDescribed(&edge.Description{Method: "GET", Host: "a", Path: "/", Source: netip.MustParseAddr(from)})
+		got := e.Server.Edge.CheckDescribed(&edge.Description{Method: "GET", Host: "a", Path: "/", Source: netip.MustParseAddr(from)})
 		if got.Status != 403 || !bytes.Contains(got.Body, []byte("address_blocked")) {
 			t.Errorf("Envoy's check from %s: %d %s", from, got.Status, got.Body)
 		}

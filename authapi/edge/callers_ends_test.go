@@ -161,7 +161,7 @@ func TestCallers_AnEndIsAgreedUnlessAChangeBroughtItAbout(t *testing.T) {
 					want = callers.Counts{Recent: 1}
 					want.Had[tt.want] = 1
 				}
-				if got := s.Server.Callers(); got != want {
+				if got := s.Server.Edge.Callers(); got != want {
 					t.Errorf("the callers are %+v, want %+v", got, want)
 				}
 			})
@@ -187,7 +187,7 @@ func TestCallers_AHigherPriceOfAnyRequestIsNotAgreed(t *testing.T) {
 				s.Clock.Advance(30 * time.Second)
 			}
 		}
-		if got := s.Server.Callers(); got.Had[callers.Limited] != 1 {
+		if got := s.Server.Edge.Callers(); got.Had[callers.Limited] != 1 {
 			t.Errorf("%s costs more: the callers are %+v, want one that is limited", methods[raised], got)
 		}
 	}
@@ -210,7 +210,7 @@ func TestCallers_AnEndInAJSONCheckIsAgreed(t *testing.T) {
 			s.VerifyKey(service, apitest.Object{"credential": s.secret})
 			s.Clock.Advance(time.Minute)
 		}
-		if got := s.Server.Callers(); got.Ended != 1 || got.Refused() != 0 {
+		if got := s.Server.Edge.Callers(); got.Ended != 1 || got.Refused() != 0 {
 			t.Errorf("%s: the callers are %+v, want one at an agreed end", name, got)
 		}
 	}

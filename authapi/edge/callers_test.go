@@ -83,7 +83,7 @@ func TestCallers_AreCountedByTheCauseOfTheirRefusal(t *testing.T) {
 		}
 		want := callers.Counts{Recent: 1}
 		want.Had[tt.want] = 1
-		if got := e.Server.Callers(); got != want {
+		if got := e.Server.Edge.Callers(); got != want {
 			t.Errorf("%s: the callers are %+v, want %+v", name, got, want)
 		}
 	}
@@ -99,7 +99,7 @@ func TestCallers_OwnersCountOnlyInASeller(t *testing.T) {
 			key := e.PutKey(func(k *state.APIKey) { k.Owner = fmt.Sprint("cus_", i/2) }, "*")
 			e.Do("GET", "/api/v1/events", "", "X-API-Key", key)
 		}
-		if got := e.Server.Callers().Recent; got != want {
+		if got := e.Server.Edge.Callers().Recent; got != want {
 			t.Errorf("seller: %t: six keys of three owners are %d callers, want %d", seller, got, want)
 		}
 	}
@@ -163,7 +163,7 @@ func (s *shop) restart(routes []route.Route) {
 		*c = s.cfg
 		c.State, c.Routes = s.reads, routes
 	})
-	next.Server.CallerTable().Restore(s.Server.CallerTable().Report(s.Clock.Now()), s.Clock.Now())
+	next.Server.Edge.CallerTable().Restore(s.Server.Edge.CallerTable().Report(s.Clock.Now()), s.Clock.Now())
 	next.Cluster, next.Clock = s.Cluster, s.Clock
 	s.API = next
 }
@@ -210,7 +210,7 @@ func (s *shop) want(o callers.Outcome) {
 	s.T.Helper()
 	want := callers.Counts{Recent: 12}
 	want.Had[o] = 12
-	got := s.Server.Callers()
+	got := s.Server.Edge.Callers()
 	if got != want {
 		s.T.Fatalf("the callers are %+v, want %+v", got, want)
 	}
@@ -318,7 +318,7 @@ func TestCallers_AfterAStartOnlyAdmittedKeysCount(t *testing.T) {
 		s := startShop(t, "x-api-key")
 		play(s)
 		s.trade(time.Minute)
-		if got := s.Server.Callers(); got != (callers.Counts{}) {
+		if got := s.Server.Edge.Callers(); got != (callers.Counts{}) {
 			t.Errorf("%s: the callers are %+v, want none", name, got)
 		}
 		if got := s.reads.n.Load(); got > 0 {

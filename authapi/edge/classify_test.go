@@ -12,7 +12,6 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/edge"
-	"sluice/authapi/internal/testhook"
 	"sluice/authapi/policy/route"
 )
 
@@ -89,7 +88,7 @@ func TestClassify(t *testing.T) {
 			t.Errorf("%q: %v", head, err)
 			continue
 		}
-		if kind, route := testhook.Inspect(e.Server).Edge.KindOf(&ctx); kind != tt.kind || route != tt.route {
+		if kind, route := e.Server.Edge.KindOf(&ctx); kind != tt.kind || route != tt.route {
 			t.Errorf("%q from %s is of kind %d with the route %q, want %d and %q", head, tt.from, kind, route, tt.kind, tt.route)
 		}
 	}

@@ -53,7 +53,7 @@ func TestUnusedConnection_ClosesSilently(t *testing.T) {
 				t.Errorf("read %q, %v, want the end of the connection", got, err)
 			}
 			apitest.WantElapsed(t, began, time.Second)
-			for _, d := range e.Server.RequestDurations() {
+			for _, d := range e.Server.Edge.Traffic().RequestDurations() {
 				if slices.Max(d.Reading.Counts) != 0 {
 					t.Errorf("a request was counted in the group %s", d.Group)
 				}

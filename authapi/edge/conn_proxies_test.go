@@ -19,7 +19,6 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/internal/header"
-	"sluice/authapi/internal/testhook"
 	"sluice/authapi/policy/route"
 )
 
@@ -32,12 +31,12 @@ func clientAddress(srv *authapi.Server, name string, peer netip.Addr, lines ...[
 	}
 	var h header.Request
 	h.Read(&ctx.Request.Header)
-	return testhook.Inspect(srv).Acceptor.Client(&ctx, &h).Addr
+	return srv.Acceptor.Client(&ctx, &h).Addr
 }
 
 func malformedCount(t *testing.T, srv *authapi.Server, source string) uint64 {
 	t.Helper()
-	for _, m := range srv.MalformedAddresses() {
+	for _, m := range srv.Acceptor.MalformedAddresses() {
 		if m.Source == source {
 			return m.Count
 		}
@@ -207,7 +206,7 @@ func TestProxyProtocol(t *testing.T) {
 		t.Fatal(err)
 	}
 	conn.Close()
-	apitest.Eventually(t, "no connection is left", func() bool { return e.Server.Connections().Open == 0 })
+	apitest.Eventually(t, "no connection is left", func() bool { return e.Server.Acceptor.Connections().Open == 0 })
 }
 
 // A stranger's PROXY header is no header.
@@ -258,7 +257,7 @@ func TestProxyProtocol_ConnectionsPerAddress(t *testing.T) {
 	if _, ok := open("203.0.113.2"); !ok {
 		t.Error("another address was not served")
 	}
-	if n := e.Server.Connections(); n.Refused != 1 {
+	if n := e.Server.Acceptor.Connections(); n.Refused != 1 {
 		t.Errorf("connections %+v, want one refused", n)
 	}
 	first.Close()

@@ -65,7 +65,7 @@ func TestStrangers_AreToldOf(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			for _, u := range e.Server.UntrustedDescriptions() {
+			for _, u := range e.Server.Acceptor.UntrustedDescriptions() {
 				if want := map[bool]uint64{true: times}[u.Source == tt.source]; u.Count != want {
 					t.Errorf("%s counted %d times, want %d", u.Source, u.Count, want)
 				}

@@ -194,7 +194,7 @@ func TestRemember_ASmallCacheKeepsItsBoundAndAllCredentialsWork(t *testing.T) {
 	}
 	w.lookUps(secrets...)
 	w.lookUps(secrets...)
-	if size := w.Server.CredentialCache(); size.Bytes > bound || size.Entries == 0 || size.Entries >= keys {
+	if size := w.Server.Edge.CredentialCache(); size.Bytes > bound || size.Entries == 0 || size.Entries >= keys {
 		t.Errorf("%+v, want some of the %d keys in at most %d bytes", size, keys, bound)
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/credential"
-	"sluice/authapi/internal/testhook"
 	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
@@ -40,7 +39,7 @@ func newWorld(t *testing.T, change func(*authapi.Config)) *world {
 		}
 		w.config = *c
 	})
-	w.store = testhook.Inspect(w.Server).Credentials
+	w.store = w.Server.Credentials
 	if err := policy.FillLimits(&w.config.Limit); err != nil {
 		t.Fatal(err)
 	}
@@ -184,9 +183,9 @@ func (w *world) setLimit(limit int64) {
 // lookUps sends a request with each credential, requires success, and returns how many were not in the cache.
 func (w *world) lookUps(secrets ...string) int {
 	w.T.Helper()
-	before := w.Server.CredentialCache().Misses
+	before := w.Server.Edge.CredentialCache().Misses
 	for _, secret := range secrets {
 		w.Want(w.VerifyBearer(secret), 200, "")
 	}
-	return int(w.Server.CredentialCache().Misses - before)
+	return int(w.Server.Edge.CredentialCache().Misses - before)
 }

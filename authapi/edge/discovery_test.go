@@ -155,7 +155,7 @@ func TestResourceMetadata_InEveryDialect(t *testing.T) {
 		}
 	}
 	got := ""
-	for _, h := range e.Server.CheckDescribed(&edge.Description{Method: "GET", Scheme: "http", Host: "app.example:8000", Path: "/mcp?x=1"}).Headers {
+	for _, h := range e.Server.Edge.CheckDescribed(&edge.Description{Method: "GET", Scheme: "http", Host: "app.example:8000", Path: "/mcp?x=1"}).Headers {
 		if strings.EqualFold(h.Name, "WWW-Authenticate") {
 			got = metadataURL(h.Value)
 		}

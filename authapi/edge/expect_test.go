@@ -147,7 +147,7 @@ func TestBroken_TimeIsTheClocks(t *testing.T) {
 				}
 			}
 		}
-		for _, d := range e.Server.RequestDurations() {
+		for _, d := range e.Server.Edge.Traffic().RequestDurations() {
 			if sum := d.Reading.Sum; sum < 0 || sum > time.Minute {
 				t.Errorf("requests of group %s took %v", d.Group, sum)
 			}

@@ -104,7 +104,7 @@ func TestIdentityHeaders_NamesOfUsers(t *testing.T) {
 		check := e.Verify(credential...)
 		e.Want(check, 200, "")
 		e.Want(e.Do("GET", "/api/v1/events", "", sent...), 200, "")
-		described := e.Server.CheckDescribed(&edge.Description{Method: "GET", Host: "a", Path: "/api/v1/events", Headers: []web.HeaderPair{{Name: credential[0], Value: credential[1]}}})
+		described := e.Server.Edge.CheckDescribed(&edge.Description{Method: "GET", Host: "a", Path: "/api/v1/events", Headers: []web.HeaderPair{{Name: credential[0], Value: credential[1]}}})
 		overGRPC := http.Header{}
 		for _, h := range described.Headers {
 			overGRPC.Add(h.Name, h.Value)
@@ -122,7 +122,7 @@ func TestIdentityHeaders_NamesOfUsers(t *testing.T) {
 			}
 		}
 	}
-	if names := e.Server.IdentityHeaderNames(); len(names) != 12 {
+	if names := e.Server.Edge.IdentityHeaderNames(); len(names) != 12 {
 		t.Errorf("the names are %q", names)
 	}
 	want("usr_1", "ann", "", "Authorization", "Bearer "+token)

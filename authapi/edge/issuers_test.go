@@ -98,7 +98,7 @@ func TestIssuers_NoAccountHere(t *testing.T) {
 		}
 	}
 	customer := policy.TenantOf(e.Limits, i.Name+"\x02org_1")
-	if issuer, name := e.Server.ForeignCustomer(customer); issuer != i.Name || name != "org_1" {
+	if issuer, name := e.Server.Credentials.ForeignCustomer(customer); issuer != i.Name || name != "org_1" {
 		t.Errorf("the customer of the last checks is %q of %q", name, issuer)
 	}
 	e.Want(check(i.Token(issuertest.M{"scp": nil})), 403, "insufficient_scope")
@@ -274,7 +274,7 @@ func TestIssuers_Revoke(t *testing.T) {
 	tokens := []string{a.Token(nil), a.Token(nil), a.Opaque(nil), b.Token(issuertest.M{"jti": "7"}), apitest.SignedIn(t, e.Server, e.Cluster)}
 	step := func(r operator.TokenRevocation, want string) {
 		t.Helper()
-		_, err := e.Server.RevokeToken(t.Context(), operator.Operator{}, r)
+		_, err := e.Server.Operator.RevokeToken(t.Context(), operator.Operator{}, r)
 		var got []int
 		for _, token := range tokens {
 			got = append(got, e.VerifyBearer(token).Status)
@@ -295,13 +295,13 @@ func TestIssuers_Revoke(t *testing.T) {
 		{}, {Token: "x"}, {Token: e.PutKey(nil, "*")}, {Token: tokens[1], Undo: true}, {Issuer: "typo", Subject: "alice"}, {Issuer: a.Name, Subject: "a\x00"},
 		{Issuer: a.Name, Subject: "a", TokenID: "b"}, {Issuer: a.Name, Subject: "a", Seconds: -1},
 	} {
-		if _, err := e.Server.RevokeToken(t.Context(), operator.Operator{}, r); err == nil || !strings.HasPrefix(err.Error(), "422") {
+		if _, err := e.Server.Operator.RevokeToken(t.Context(), operator.Operator{}, r); err == nil || !strings.HasPrefix(err.Error(), "422") {
 			t.Errorf("%+v: %v, want a 422", r, err)
 		}
 	}
 	query := map[string]string{"limit": "3"}
 	for _, want := range []int{3, 1} {
-		page, err := e.Server.ListRevokedTokens(func(name string) string { return query[name] })
+		page, err := e.Server.Operator.ListRevokedTokens(func(name string) string { return query[name] })
 		if err != nil || len(page.Data) != want {
 			t.Fatalf("page %+v, %v; want %d entries", page, err, want)
 		}
@@ -335,7 +335,7 @@ func TestIssuers_WebSockets(t *testing.T) {
 	opaque, jwt := i.Opaque(nil), i.Token(nil)
 	stays, inactive, revoked := dial(i.Opaque(nil)), dial(opaque), dial(jwt)
 	rotated := dial(i.Sign("RS256", i.Key, issuertest.M{"kid": "second"}, i.JSON(i.Claims(nil))))
-	if _, err := e.Server.RevokeToken(ctx, operator.Operator{}, operator.TokenRevocation{Token: jwt}); err != nil {
+	if _, err := e.Server.Operator.RevokeToken(ctx, operator.Operator{}, operator.TokenRevocation{Token: jwt}); err != nil {
 		t.Fatal(err)
 	}
 	apitest.WantEnd(t, revoked, "revoked")
@@ -437,7 +437,7 @@ func TestIssuers_CheckShowsHeadersAndWhatIsLeftOut(t *testing.T) {
 		apitest.TrustIssuer(c, i)
 		c.Issuers[0].Headers = map[string]string{"X-Auth-Email": "email"}
 	})
-	r, err := e.Server.CheckCredential(i.Token(issuertest.M{"org": []string{"a", "b"}}))
+	r, err := e.Server.Edge.CheckCredential(i.Token(issuertest.M{"org": []string{"a", "b"}}))
 	const want = `map[X-Auth-Email:alice@example.com] [the claim org must have a single value no configured plan is among ["gold"]]`
 	if got := fmt.Sprint(r.Headers, r.LeftOut); got != want {
 		t.Errorf("got %s, %v; want %s", got, err, want)

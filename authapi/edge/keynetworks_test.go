@@ -97,7 +97,7 @@ func TestPassesTCP_OnlyAPROXYHeaderMakesASenderTrusted(t *testing.T) {
 				t.Errorf("got %d %s and %v, want %d", a.Status, a.Body, err, tt.want)
 			}
 			// Envoy asks at another listener, and has read the request itself.
-			check := e.Server.CheckDescribed(&edge.Description{
+			check := e.Server.Edge.CheckDescribed(&edge.Description{
 				Method: "GET", Host: "a.example", Path: "/api/v1/events", Source: netip.MustParseAddr("10.0.0.6"),
 				Headers: []web.HeaderPair{{Name: "x-forwarded-for", Value: "198.51.100.7"}},
 			})

@@ -188,7 +188,7 @@ func TestManaging_HasAShortLimit(t *testing.T) {
 		e.Want(e.Send("GET", "/api/v1/auth/me", key, nil), 200, "")
 	}
 	e.Want(e.Send("GET", "/api/v1/auth/me", key, nil), 429, "rate_limit_exceeded")
-	subject, err := e.Server.Subject(id)
+	subject, err := e.Server.Operator.Subject(id)
 	i := slices.IndexFunc(subject.Buckets, func(b policy.SubjectBucket) bool { return b.Policy == "api_key.managing" })
 	if err != nil || i < 0 {
 		t.Fatalf("the key is explained as %+v, %v", subject, err)

@@ -50,7 +50,7 @@ func TestGateway_MisdirectedCallNamesAPIHosts(t *testing.T) {
 				t.Errorf("%+v: the log has %s %d times, want %d: %s", tt, want, got, tt.warnings, text)
 			}
 		}
-		if got, want := e.Server.Warnings().IsOn(warning.MisdirectedCall), tt.warnings > 0; got != want {
+		if got, want := e.Server.Warnings.IsOn(warning.MisdirectedCall), tt.warnings > 0; got != want {
 			t.Errorf("%+v: MisdirectedCalls is %t, want %t", tt, got, want)
 		}
 	}

@@ -142,7 +142,7 @@ func TestIPv6Prefix_SaysWhoIsOneClient(t *testing.T) {
 		e.WantLeft(e.Visit("X-Forwarded-For", c.other), 200, "anonymous=4 address=99")
 
 		for _, text := range []string{c.same, c.network} {
-			subject, err := e.Server.Subject(text)
+			subject, err := e.Server.Operator.Subject(text)
 			if err != nil || subject.ID != c.network {
 				t.Fatalf("%s is shown as %q (%v), want %s", text, subject.ID, err, c.network)
 			}

@@ -64,8 +64,10 @@ func TestAllowedNetworks_ReadAndSpendNothing(t *testing.T) {
 
 	why := func(a apitest.Answer) explain.Answer {
 		id := a.Header.Get("X-Request-Id")
-		apitest.Eventually(t, "the record", func() bool { return len(e.Server.RequestLog().Find(requestlog.Filter{Request: id}, "", 1).Records) > 0 })
-		explained, err := e.Server.Why(t.Context(), explain.Question{Subject: id}, "")
+		apitest.Eventually(t, "the record", func() bool {
+			return len(e.Server.Edge.RequestLog().Find(requestlog.Filter{Request: id}, "", 1).Records) > 0
+		})
+		explained, err := e.Server.Explain.ForOperator(t.Context(), explain.Question{Subject: id}, "")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -122,7 +124,7 @@ func TestAllowedNetworks_BalancersStaffAndOffices(t *testing.T) {
 	})
 	everyWay := func(list string) map[string]apitest.Answer {
 		answers := e.EveryWay("GET", path, "X-Forwarded-For", list)
-		grpc := e.Server.CheckDescribed(&edge.Description{
+		grpc := e.Server.Edge.CheckDescribed(&edge.Description{
 			Method: "GET", Host: "a.example", Path: path, Source: netip.MustParseAddr("10.0.0.6"),
 			Headers: []web.HeaderPair{{Name: "x-forwarded-for", Value: list}},
 		})
@@ -184,7 +186,7 @@ func TestAllowedNetworks_TokenCheckNamesThem(t *testing.T) {
 	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(_ *authapi.Config, r *route.Route) {
 		r.AllowedNetworks = oneNetwork("192.0.2.0/24")
 	})
-	report, err := e.Server.CheckCredential(e.PutKey(nil, "events:read"))
+	report, err := e.Server.Edge.CheckCredential(e.PutKey(nil, "events:read"))
 	if err != nil {
 		t.Fatal(err)
 	}

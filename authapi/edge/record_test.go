@@ -23,12 +23,12 @@ import (
 
 // recorded returns a function that waits for the next n records. It leaves out the fields that differ from run to run.
 func recorded(e *apitest.API) func(n int) []requestlog.Record {
-	cursor := e.Server.RequestLog().Find(requestlog.Filter{}, "", 0).Cursor
+	cursor := e.Server.Edge.RequestLog().Find(requestlog.Filter{}, "", 0).Cursor
 	return func(n int) []requestlog.Record {
 		e.T.Helper()
 		var page requestlog.Page
 		apitest.WaitFor(e.T, func() error {
-			if page = e.Server.RequestLog().Find(requestlog.Filter{}, cursor, 100); len(page.Records) != n {
+			if page = e.Server.Edge.RequestLog().Find(requestlog.Filter{}, cursor, 100); len(page.Records) != n {
 				return fmt.Errorf("the records are %+v, want %d", page.Records, n)
 			}
 			return nil
@@ -234,11 +234,11 @@ func TestRecord_OfChecks(t *testing.T) {
 		t.Errorf("the records of the check API are %+v, want the first with its cost, and the second refused", r)
 	}
 
-	e.Server.LimitDescriptors("edge", []ratelimit.Descriptor{{Entries: []policy.DescriptorEntry{{Key: "k", Value: "v"}}}})
+	e.Server.Checks.LimitDescriptors("edge", []ratelimit.Descriptor{{Entries: []policy.DescriptorEntry{{Key: "k", Value: "v"}}}})
 	if r := next(1)[0]; r.Status != 200 || !strings.HasSuffix(r.Path, "/ShouldRateLimit") {
 		t.Errorf("the record of Envoy's call is %+v, want a 200", r)
 	}
-	e.Server.LimitDescriptors("", nil)
+	e.Server.Checks.LimitDescriptors("", nil)
 	if r := next(1)[0]; r.Status != 400 {
 		t.Errorf("the record of an invalid call is %+v, want a 400", r)
 	}

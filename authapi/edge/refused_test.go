@@ -57,11 +57,11 @@ func TestRefusedRequests_ById(t *testing.T) {
 	}
 	find(quiet, "429", "rate_limit_exceeded", "anonymous", "GET /api/v1/health")
 	find(last, "429", "rate_limit_exceeded", "anonymous", "GET /api/v1/health")
-	subject, err := e.Server.Subject(from(5))
-	if err != nil || e.Server.LastRefused(subject.Buckets[0].Bucket) != last {
-		t.Errorf("the last one of the bucket is %q, want %q (%v)", e.Server.LastRefused(subject.Buckets[0].Bucket), last, err)
+	subject, err := e.Server.Operator.Subject(from(5))
+	if err != nil || e.Server.Edge.Refusals().Last(subject.Buckets[0].Bucket) != last {
+		t.Errorf("the last one of the bucket is %q, want %q (%v)", e.Server.Edge.Refusals().Last(subject.Buckets[0].Bucket), last, err)
 	}
-	if named, err := e.Server.Subject("ada"); err != nil || named.Kind != "user" {
+	if named, err := e.Server.Operator.Subject("ada"); err != nil || named.Kind != "user" {
 		t.Errorf("by a user name: %+v, %v", named, err)
 	}
 }

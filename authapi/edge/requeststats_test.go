@@ -14,7 +14,7 @@ import (
 
 func requests(srv *authapi.Server, route, status string) uint64 {
 	var n uint64
-	for _, r := range srv.Requests() {
+	for _, r := range srv.Edge.Traffic().Requests() {
 		if r.Route == route && r.Status == status {
 			n += r.Count
 		}
@@ -24,7 +24,7 @@ func requests(srv *authapi.Server, route, status string) uint64 {
 
 func timed(t *testing.T, srv *authapi.Server, group string) (n uint64, sum time.Duration) {
 	t.Helper()
-	all := srv.RequestDurations()
+	all := srv.Edge.Traffic().RequestDurations()
 	i := slices.IndexFunc(all, func(d edge.RequestDurations) bool { return d.Group == group })
 	if i < 0 {
 		t.Fatalf("no group %q", group)
@@ -63,7 +63,7 @@ func TestRequests_ByRouteAndStatus(t *testing.T) {
 		{"/api/v1/health", "200", 3}, {"/api/v1/health", "429", 7},
 	} {
 		if got := requests(e.Server, want.route, want.status); got != want.n {
-			t.Errorf("%s %s: %d, want %d of %+v", want.route, want.status, got, want.n, e.Server.Requests())
+			t.Errorf("%s %s: %d, want %d of %+v", want.route, want.status, got, want.n, e.Server.Edge.Traffic().Requests())
 		}
 	}
 	for group, want := range map[string]uint64{"verify": 5, "none": 2, "health": 1, "api": 11, "gateway": 0} {
@@ -71,7 +71,7 @@ func TestRequests_ByRouteAndStatus(t *testing.T) {
 			t.Errorf("%d timed as %s, want %d", got, group, want)
 		}
 	}
-	cache := e.Server.CredentialCache()
+	cache := e.Server.Edge.CredentialCache()
 	if cache.Hits != 4 || cache.Misses != 1 || cache.Entries != 1 || cache.Room < 1000 {
 		t.Errorf("cache %+v, want 4 hits and 1 miss", cache)
 	}
@@ -81,7 +81,7 @@ func TestRequests_ByRouteAndStatus(t *testing.T) {
 func TestRequests_ConfiguredRoutes(t *testing.T) {
 	t.Parallel()
 	e := apitest.Start(t, apitest.AddRoutes)
-	before := e.Server.Requests()
+	before := e.Server.Edge.Traffic().Requests()
 	live := authapi.LiveConfig{Limit: policy.DefaultLimits(), Routes: []route.Route{{
 		Name: "reports", PathPrefix: "/reports", Upstream: "http://127.0.0.1:9", Rules: []route.RouteRule{{Methods: []string{"*"}, Anonymous: true}},
 	}}}
@@ -94,7 +94,7 @@ func TestRequests_ConfiguredRoutes(t *testing.T) {
 	}
 	e.Do("PUT", "/reports/2", "")
 	if got := requests(e.Server, "reports", "502"); got != 2 {
-		t.Errorf("%d requests, want 2 of %+v (before: %+v)", got, e.Server.Requests(), before)
+		t.Errorf("%d requests, want 2 of %+v (before: %+v)", got, e.Server.Edge.Traffic().Requests(), before)
 	}
 	live.Routes = nil
 	if err := e.Server.SetLive(live); err != nil {

@@ -161,7 +161,7 @@ func (w *accessWorld) compareReports(c *modelCaller) {
 			w.T.Errorf("%s: got %v, want %v", w.describe(c, "introspection", nil), got, want)
 		}
 	}
-	report, err := w.Server.CheckCredential(c.secret)
+	report, err := w.Server.Edge.CheckCredential(c.secret)
 	if err != nil {
 		w.T.Fatal(err)
 	}

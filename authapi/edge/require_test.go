@@ -72,7 +72,7 @@ func TestRequire_SaysWhatTheTokenHas(t *testing.T) {
 		a := s.Do("GET", "/ops", "", "Authorization", "Bearer "+token)
 		s.Want(a, 403, "forbidden")
 		wantPart(t, "the refusal", a.Problem(t).Detail, tt.detail)
-		report, err := s.Server.CheckCredential(token)
+		report, err := s.Server.Edge.CheckCredential(token)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -102,7 +102,7 @@ func TestRequire_OnlyOperatorsSeeTheValues(t *testing.T) {
 		if got := fmt.Sprint(a, s.Do("GET", resourceDocument+tt.path, "")); strings.Contains(got, "on-call") {
 			t.Errorf("%s: got %s, want no group in it", tt.path, got)
 		}
-		found := s.Server.Refusals(refusal.Filter{User: "alice", Request: a.Header.Get("X-Request-Id")})
+		found := s.Server.Edge.Refusals().Find(refusal.Filter{User: "alice", Request: a.Header.Get("X-Request-Id")})
 		if got := fmt.Sprint(found); !strings.Contains(got, tt.setting) {
 			t.Errorf("%s: got the refusals %s, want %s", tt.path, got, tt.setting)
 		}

@@ -47,7 +47,7 @@ func TestSilentProxy_WarnsAfterARefusalByAddress(t *testing.T) {
 				if status == 429 {
 					want = tt.want
 				}
-				if got := strings.Join(e.Server.Warnings().Subjects(warning.WrongHeader), " "); got != want {
+				if got := strings.Join(e.Server.Warnings.Subjects(warning.WrongHeader), " "); got != want {
 					t.Errorf("after request %d, the warning names %q, want %q", i+1, got, want)
 				}
 			}

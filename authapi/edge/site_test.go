@@ -139,7 +139,7 @@ func TestSite_EveryDialect(t *testing.T) {
 		answers := e.EveryWay("GET", "/a", "X-Forwarded-Site", site)
 		e.Want(answers["gateway"], 404, "")
 		delete(answers, "gateway")
-		grpc := e.Server.CheckDescribed(&edge.Description{Method: "GET", Host: "a.example", Path: "/a", Site: site})
+		grpc := e.Server.Edge.CheckDescribed(&edge.Description{Method: "GET", Host: "a.example", Path: "/a", Site: site})
 		answers["gRPC"] = apitest.Answer{Status: grpc.Status, Body: string(grpc.Body)}
 		e.WantEveryWay("another host", answers, 403, "site_mismatch")
 	}
@@ -260,7 +260,7 @@ func TestSite_NoHostChoosesItsRules(t *testing.T) {
 			for _, path := range []string{"/", "/x", "/x/y/1", "/z.json", "/X"} {
 				passes := func(site, host string) bool {
 					d := &edge.Description{Method: "DELETE", Host: host, Path: path, Site: site, Headers: []web.HeaderPair{{Name: "x-api-key", Value: key}}}
-					return e.Server.CheckDescribed(d).Status == 200
+					return e.Server.Edge.CheckDescribed(d).Status == 200
 				}
 				for _, site := range hosts {
 					honest := passes(site, site)

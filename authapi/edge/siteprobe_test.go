@@ -20,9 +20,9 @@ var probeQuery = "?page=2&" + requestlog.ProbeQuery(probeID, 3)
 
 // probed returns the records of a probe that runs during send.
 func probed(e *apitest.API, send func()) []requestlog.ProbeRecord {
-	e.Server.RequestLog().Probes.Begin(probeID)
+	e.Server.Edge.RequestLog().Probes.Begin(probeID)
 	send()
-	records, _ := e.Server.RequestLog().Probes.End(probeID)
+	records, _ := e.Server.Edge.RequestLog().Probes.End(probeID)
 	return records
 }
 
@@ -151,7 +151,7 @@ func TestProbe_NamesAnUntrustedProxy(t *testing.T) {
 	e := apitest.Start(t, nobody)
 	for list, want := range map[string]string{"192.0.2.9": "", "192.0.2.1,192.0.2.9": "192.0.2.9"} {
 		records := probed(e, func() {
-			e.Server.CheckDescribed(&edge.Description{
+			e.Server.Edge.CheckDescribed(&edge.Description{
 				Method: "GET", Host: "a", Path: "/a" + probeQuery, Source: netip.MustParseAddr("192.0.2.9"),
 				Headers: []web.HeaderPair{{Name: "x-forwarded-for", Value: list}},
 			})

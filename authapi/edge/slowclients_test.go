@@ -73,7 +73,7 @@ func TestSlowClients_DelayNobody_Long(t *testing.T) {
 	if longest := attack.Longest(); longest > 10*readTimeout {
 		t.Errorf("a slow client was let go after %v, and the read timeout is %v", longest, readTimeout)
 	}
-	apitest.Eventually(t, "all slow connections gone", func() bool { return e.Server.Connections().Open <= 1 })
+	apitest.Eventually(t, "all slow connections gone", func() bool { return e.Server.Acceptor.Connections().Open <= 1 })
 }
 
 // One that takes no responses is cut off too, and its place is free again.
@@ -97,5 +97,5 @@ func TestSlowClients_ThatTakeNoResponse(t *testing.T) {
 			break
 		}
 	}
-	apitest.Eventually(t, "the connection is closed", func() bool { return e.Server.Connections().Open == 0 })
+	apitest.Eventually(t, "the connection is closed", func() bool { return e.Server.Acceptor.Connections().Open == 0 })
 }

@@ -40,7 +40,7 @@ func startingWays() map[string]func(e *apitest.API, key string) int {
 	}
 	ways["Gubernator over gRPC"] = func(e *apitest.API, _ string) int {
 		item := &gubernatorpb.RateLimitReq{Name: "n", UniqueKey: "k", Hits: 1, Limit: 5, Duration: 60_000}
-		_, err := e.Server.GetRateLimits(e.T.Context(), "", &gubernatorpb.GetRateLimitsReq{Requests: []*gubernatorpb.RateLimitReq{item}})
+		_, err := e.Server.Checks.GetRateLimits(e.T.Context(), "", &gubernatorpb.GetRateLimitsReq{Requests: []*gubernatorpb.RateLimitReq{item}})
 		if errors.Is(err, state.ErrUnavailable) {
 			return http.StatusServiceUnavailable
 		}

@@ -196,7 +196,7 @@ func TestVerify_MisspeltQuery(t *testing.T) {
 // proxyMistakes returns the cures of the warnings about checks without a usable path.
 func proxyMistakes(e *apitest.API) (cures []string) {
 	for _, kind := range []*warning.Kind{warning.CheckUntrusted, warning.CheckWithoutURI, warning.CheckWithoutURL} {
-		if e.Server.Warnings().IsOn(kind) {
+		if e.Server.Warnings.IsOn(kind) {
 			cures = append(cures, kind.Cure)
 		}
 	}

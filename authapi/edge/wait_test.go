@@ -29,7 +29,7 @@ var waitingWays = map[string]func(e *apitest.API, key string) int{
 	},
 	"gRPC": func(e *apitest.API, key string) int {
 		headers := []web.HeaderPair{{Name: "x-api-key", Value: key}}
-		return e.Server.CheckDescribed(&edge.Description{Method: "GET", Host: "a", Path: "/api/v1/events", Headers: headers}).Status
+		return e.Server.Edge.CheckDescribed(&edge.Description{Method: "GET", Host: "a", Path: "/api/v1/events", Headers: headers}).Status
 	},
 }
 
@@ -168,7 +168,7 @@ func TestWait_ClientThatLeavesPaysNothing(t *testing.T) {
 	apitest.Eventually(t, "the request has waited, and ended", func() bool {
 		select {
 		case <-renewed:
-			return e.Server.Connections().Open == 0
+			return e.Server.Acceptor.Connections().Open == 0
 		default:
 			return false
 		}

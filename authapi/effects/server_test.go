@@ -24,7 +24,6 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 	"sluice/authapi/effects"
-	"sluice/authapi/internal/testhook"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
 	"sluice/authapi/requestlog"
@@ -83,7 +82,7 @@ func startServer(t *testing.T, settings *effects.Settings) *server {
 		}
 		apitest.UseLog(t, c)
 	})
-	if err := s.Server.Maintain(t.Context()); err != nil {
+	if err := s.Server.Operator.Maintain(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	return s
@@ -152,7 +151,7 @@ func (s *server) newSession(user, session string, org *state.Organization, role 
 	s.Cluster.PutUser(state.User{ID: user, Username: user, PersonalOrg: personal, CreatedAt: 1})
 	s.Cluster.PutMembership(state.Membership{OrganizationID: org.ID, UserID: user, Role: role})
 	s.Cluster.PutSession(state.Session{ID: session, UserID: user, CreatedAt: 1, ExpiresAt: s.Clock.Now().AddDate(1, 0, 0).UnixMilli()})
-	token, _, err := testhook.Inspect(s.Server).Credentials.Tokens().Issue(user, session, org.ID, s.Clock.Now())
+	token, _, err := s.Server.Credentials.Tokens().Issue(user, session, org.ID, s.Clock.Now())
 	if err != nil {
 		s.T.Fatal(err)
 	}
@@ -230,7 +229,7 @@ func (s *server) send(c *effects.Cell, check bool, body string) outcome {
 	case "query":
 		path += "?" + name + "=" + text
 	case "cookie":
-		secrets, _ := testhook.Inspect(s.Server).Credentials.Secrets()
+		secrets, _ := s.Server.Credentials.Secrets()
 		headers = append(headers, "Cookie", "sluice="+text, "X-CSRF-Token", secrets.CSRFToken(session))
 	}
 	method := c.Method
@@ -246,7 +245,7 @@ func (s *server) send(c *effects.Cell, check bool, body string) outcome {
 	a := s.Do(method, path, body, headers...)
 	var record requestlog.Record
 	apitest.Eventually(s.T, "the request's record", func() bool {
-		page := s.Server.RequestLog().Find(requestlog.Filter{Request: a.Header.Get("X-Request-Id")}, s.cursor, 1)
+		page := s.Server.Edge.RequestLog().Find(requestlog.Filter{Request: a.Header.Get("X-Request-Id")}, s.cursor, 1)
 		if len(page.Records) > 0 {
 			record, s.cursor = page.Records[0], page.Cursor
 		}

@@ -22,7 +22,7 @@ func TestWhy_KeepsTwoIssuersApart(t *testing.T) {
 	})
 	why := func(subject string) explain.Answer {
 		t.Helper()
-		a, err := e.Server.Why(t.Context(), explain.Question{Subject: subject}, "")
+		a, err := e.Server.Explain.ForOperator(t.Context(), explain.Question{Subject: subject}, "")
 		if err != nil {
 			t.Fatalf("%s: %v", subject, err)
 		}
@@ -39,7 +39,7 @@ func TestWhy_KeepsTwoIssuersApart(t *testing.T) {
 		}
 	}
 	// Without this filter, one user's 200 would hide the other's spent limit.
-	if got := e.Server.RequestLog().Find(requestlog.Filter{Issuer: staff.Name}, "", 10).Records; len(got) != 2 {
+	if got := e.Server.Edge.RequestLog().Find(requestlog.Filter{Issuer: staff.Name}, "", 10).Records; len(got) != 2 {
 		t.Errorf("got the records %+v, want the two of one issuer", got)
 	}
 	for _, id := range []string{"auth0#44", "team"} {
@@ -57,7 +57,7 @@ func TestWhy_KeepsTwoIssuersApart(t *testing.T) {
 			t.Errorf("%s: the matches have refusals of %q, want %q", id, issuers, want)
 		}
 		for text, want := range map[string]int{id: 2, staff.Name + "#" + id: 1} {
-			if found, err := e.Server.FindSubjects(t.Context(), text); len(found) != want {
+			if found, err := e.Server.Explain.Find(t.Context(), text); len(found) != want {
 				t.Errorf("%s: a reset finds %+v and %v, want %d subjects", text, found, err, want)
 			}
 		}

@@ -22,7 +22,7 @@ func TestWhy_NamesEvery429(t *testing.T) {
 		for range 2 {
 			e.Do("GET", "/api/v1/events", "", "X-API-Key", key)
 		}
-		a, err := e.Server.Why(t.Context(), explain.Question{Subject: stored.ID}, "")
+		a, err := e.Server.Explain.ForOperator(t.Context(), explain.Question{Subject: stored.ID}, "")
 		if err != nil {
 			t.Fatal(err)
 		}

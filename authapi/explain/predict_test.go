@@ -13,7 +13,7 @@ import (
 
 func wantPrediction(t *testing.T, e *apitest.API, key object, code string) {
 	t.Helper()
-	a, err := e.Server.Why(t.Context(), explain.Question{Subject: key["id"].(string)}, "")
+	a, err := e.Server.Explain.ForOperator(t.Context(), explain.Question{Subject: key["id"].(string)}, "")
 	if err != nil || a.Next == nil || a.Next.Code != code {
 		t.Fatalf("got %+v, %v, want the code %q", a.Next, err, code)
 	}
@@ -28,7 +28,7 @@ func TestPrediction_OutlastsTheRecord(t *testing.T) {
 	p := e.Register()
 	key := e.CreateKey(p.Token, p.Org, "events:read")
 	e.Want(e.Described("POST", "/api/v1/events", "X-API-Key", apitest.SecretOf(key)), 403, "insufficient_scope")
-	log, other := e.Server.RequestLog(), &requestlog.Entry{Status: http.StatusNotFound}
+	log, other := e.Server.Edge.RequestLog(), &requestlog.Entry{Status: http.StatusNotFound}
 	for range 200_000 {
 		log.Add(other)
 	}
@@ -54,9 +54,9 @@ func TestPrediction_DoesNotRepeatACorrectedMistake(t *testing.T) {
 	e.KeyUsage(key["id"].(string))
 	other := &requestlog.Entry{Status: http.StatusOK}
 	for range 200_000 {
-		e.Server.RequestLog().Add(other)
+		e.Server.Edge.RequestLog().Add(other)
 	}
-	a, err := e.Server.Why(t.Context(), explain.Question{Subject: key["id"].(string)}, "")
+	a, err := e.Server.Explain.ForOperator(t.Context(), explain.Question{Subject: key["id"].(string)}, "")
 	if err != nil || a.Next != nil || len(a.Refusals) != 1 {
 		t.Fatalf("got %+v, %d refusals and %v, want the refusal without a prediction", a.Next, len(a.Refusals), err)
 	}

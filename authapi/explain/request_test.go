@@ -39,19 +39,19 @@ func TestWhy_ShowsRecordsToOperatorsOnly(t *testing.T) {
 		{"GET", "/nothing", "", http.StatusNotFound, " "},
 	} {
 		id := e.Do(c.method, c.path, c.body, "X-API-Key", secret).Header.Get("X-Request-Id")
-		a, err := e.Server.Why(t.Context(), explain.Question{Subject: id}, "")
+		a, err := e.Server.Explain.ForOperator(t.Context(), explain.Question{Subject: id}, "")
 		if err != nil || a.Subject.ID != keyID || len(a.Requests) != 1 || a.Requests[0].Status != c.status {
 			t.Errorf("%+v: got %+v, %v; want the key and one record", c, a, err)
 		}
-		if found, err := e.Server.FindSubjects(t.Context(), id); err != nil || len(found) != 1 || found[0].Subject.ID != keyID {
+		if found, err := e.Server.Explain.Find(t.Context(), id); err != nil || len(found) != 1 || found[0].Subject.ID != keyID {
 			t.Errorf("%+v: the commands about limits find %+v, %v; want the key", c, found, err)
 		}
-		a, err = e.Server.Why(t.Context(), explain.Question{Subject: keyID}, "")
+		a, err = e.Server.Explain.ForOperator(t.Context(), explain.Question{Subject: keyID}, "")
 		listed := hasRefusal(a, id, c.detail)
 		if err != nil || listed != (c.detail != "") {
 			t.Errorf("%+v: the key's refusals are %+v, %v; want only Sluice's own errors", c, a.Refusals, err)
 		}
-		if a, err := e.Server.Why(t.Context(), explain.Question{Subject: id}, stranger.Org); err == nil {
+		if a, err := e.Server.Explain.ForOperator(t.Context(), explain.Question{Subject: id}, stranger.Org); err == nil {
 			t.Errorf("%+v is found in another organization: %+v", c, a)
 		}
 		if byID, byKey := askAsCustomer(id), askAsCustomer(keyID); byID.Status != http.StatusNotFound || strings.Contains(byKey.Body, id) {
@@ -74,7 +74,7 @@ func TestWhy_TellsASellersAdminTheOutcomeOfARequest(t *testing.T) {
 	})
 	seller, rival, customer := e.Register(), e.Register(), e.Register()
 	for _, p := range []apitest.Person{seller, rival} {
-		if _, err := e.Server.Sellers().SetSeller(t.Context(), operator.Operator{}, p.Org, true, ""); err != nil {
+		if _, err := e.Server.Operator.SetSeller(t.Context(), operator.Operator{}, p.Org, true, ""); err != nil {
 			t.Fatal(err)
 		}
 	}

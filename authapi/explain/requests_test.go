@@ -96,7 +96,7 @@ func TestWhy_OwnersAndVerifiedKeys(t *testing.T) {
 	e.Want(e.Send("DELETE", apitest.KeysPath+id, p.Token, nil), 204, "")
 	e.Want(e.Send("GET", "/api/v1/auth/me", key, nil), 401, "invalid_credential")
 	for name, refusals := range map[string]int{owner: 3, "quiet": 0} {
-		if a, err := e.Server.Why(t.Context(), explain.Question{Subject: name}, ""); err != nil || a.Subject.OrganizationID != p.Org || len(a.Refusals) != refusals {
+		if a, err := e.Server.Explain.ForOperator(t.Context(), explain.Question{Subject: name}, ""); err != nil || a.Subject.OrganizationID != p.Org || len(a.Refusals) != refusals {
 			t.Errorf("an operator asks about %s: %+v, %v", name, a, err)
 		}
 	}
@@ -121,7 +121,7 @@ func TestWhy_FindsRefusedChecks(t *testing.T) {
 		e.Want(e.Send("POST", "/v1/GetRateLimits", key["key"].(string), object{"requests": []object{
 			{"name": "n", "unique_key": subject, "hits": "2", "limit": "1", "duration": "60000"},
 		}}), 200, "")
-		if _, over, err := e.Server.LimitDescriptors("shop", []ratelimit.Descriptor{{Entries: []policy.DescriptorEntry{{Key: "client", Value: subject}}, Cost: 1}}); !over {
+		if _, over, err := e.Server.Checks.LimitDescriptors("shop", []ratelimit.Descriptor{{Entries: []policy.DescriptorEntry{{Key: "client", Value: subject}}, Cost: 1}}); !over {
 			t.Fatalf("the descriptor has passed: %v", err)
 		}
 		for text, want := range map[string]int{subject: 2, check.Header.Get("X-Request-Id"): 1, "passes": 0, key["id"].(string): 0} {
@@ -129,7 +129,7 @@ func TestWhy_FindsRefusedChecks(t *testing.T) {
 				t.Errorf("%s: the owner finds %d refusals, want %d; others find %d", text, own, want, others)
 			}
 		}
-		a, err := e.Server.Why(t.Context(), explain.Question{Subject: subject}, "")
+		a, err := e.Server.Explain.ForOperator(t.Context(), explain.Question{Subject: subject}, "")
 		// An operator also sees the 404s that the stranger has got above.
 		a.Refusals = slices.DeleteFunc(a.Refusals, func(r refusal.Refusal) bool { return r.Status == 404 })
 		if len(a.Refusals) != 3 {
@@ -189,7 +189,7 @@ func TestWhy_NamesABlockAndNothingOfItsClients(t *testing.T) {
 		check(id, "address_blocked", network, from)
 		e.Want(ask(viewer, id), 404, "not_found")
 		for _, subject := range []string{from, id} {
-			if a, err := e.Server.Why(t.Context(), explain.Question{Subject: subject}, ""); !a.Subject.Rejected {
+			if a, err := e.Server.Explain.ForOperator(t.Context(), explain.Question{Subject: subject}, ""); !a.Subject.Rejected {
 				t.Errorf("an operator asks about %s: got %+v and %v, want a blocked address", subject, a.Subject, err)
 			}
 		}

@@ -33,7 +33,7 @@ func TestWhy_FindsWhatSupportHas(t *testing.T) {
 		{Subject: prefix}: id, {Subject: prefix + "…"}: id, {Subject: "production"}: id, {Subject: id, Kind: "api_key"}: id, hashed(request): id,
 		{Subject: "acme ltd."}: long, {Subject: strings.ToUpper(long)}: long, hashed(long): long,
 	} {
-		if a, err := e.Server.Why(t.Context(), q, ""); a.Subject.ID != want {
+		if a, err := e.Server.Explain.ForOperator(t.Context(), q, ""); a.Subject.ID != want {
 			t.Errorf("%+v: an operator finds %+v, %v; want %s", q, a.Subject, err, want)
 		}
 		if a := e.Send("POST", apitest.OrganizationsPath+p.Org+"/why", p.Token, q); !strings.Contains(a.Body, want) {
@@ -44,7 +44,7 @@ func TestWhy_FindsWhatSupportHas(t *testing.T) {
 	}
 	// The console sends a text once its hash is found, so the hash of a secret must not be found.
 	e.Want(e.Send("POST", apitest.OrganizationsPath+p.Org+"/why", p.Token, hashed(apitest.SecretOf(key))), 404, "not_found")
-	if a, _ := e.Server.Why(t.Context(), explain.Question{Subject: "Production"}, ""); len(a.Matches) != 10 || a.Subject.Owner != "sam" || a.Subject.Prefix != prefix {
+	if a, _ := e.Server.Explain.ForOperator(t.Context(), explain.Question{Subject: "Production"}, ""); len(a.Matches) != 10 || a.Subject.Owner != "sam" || a.Subject.Prefix != prefix {
 		t.Errorf("got %+v and %v, want the refused key of sam, and ten matches", a.Subject, a.Matches)
 	}
 }
@@ -61,20 +61,20 @@ func TestWhy_FindsAnOwnerByTheBeginningOfItsName(t *testing.T) {
 		name(id, text)
 		for letters, n := []rune(text), 1; n < len(letters); n++ {
 			q := explain.Question{Subject: strings.ToUpper(string(letters[:n]))}
-			if a, err := e.Server.Why(t.Context(), q, ""); a.Subject.ID != id {
+			if a, err := e.Server.Explain.ForOperator(t.Context(), q, ""); a.Subject.ID != id {
 				t.Errorf("%q finds %+v, %v; want %s", q.Subject, a.Subject, err, id)
 			}
 			e.Want(e.Send("POST", apitest.OrganizationsPath+p.Org+"/why", p.Token, q), 200, "")
 			e.Want(e.Send("POST", apitest.OrganizationsPath+p.Org+"/why", viewer.Token, q), 404, "not_found")
 			e.Want(e.Send("POST", apitest.OrganizationsPath+stranger.Org+"/why", stranger.Token, q), 404, "not_found")
-			if found, err := e.Server.FindSubjects(t.Context(), q.Subject); len(found) > 0 || err != nil {
+			if found, err := e.Server.Explain.Find(t.Context(), q.Subject); len(found) > 0 || err != nil {
 				t.Errorf("a reset of %q would change %+v, %v", q.Subject, found, err)
 			}
 		}
 	}
 	name("cus_3", "Umbrella")
 	for text, want := range map[string]int{"Umbrella": 1, "Umb": 2, "Corp": 0} {
-		if a, _ := e.Server.Why(t.Context(), explain.Question{Subject: text}, ""); len(a.Matches) != want {
+		if a, _ := e.Server.Explain.ForOperator(t.Context(), explain.Question{Subject: text}, ""); len(a.Matches) != want {
 			t.Errorf("%q matches %v, want %d owners", text, a.Matches, want)
 		}
 	}
@@ -86,7 +86,7 @@ func TestWhy_ListsNamesakesTheRefusedOneFirst(t *testing.T) {
 	p, namesake := e.Register(), e.Register()
 	e.KeyWith(p.Token, p.Org, object{"owner": namesake.Name})
 	e.Send("GET", "/api/v1/auth/verify", apitest.SecretOf(e.KeyWith(p.Token, p.Org, object{"name": namesake.Name})), nil)
-	a, err := e.Server.Why(t.Context(), explain.Question{Subject: namesake.Name}, "")
+	a, err := e.Server.Explain.ForOperator(t.Context(), explain.Question{Subject: namesake.Name}, "")
 	got := ""
 	for _, m := range a.Matches {
 		got += fmt.Sprintf("%s %t, ", m.Subject.Kind, m.LastRefusedAt != nil)
@@ -113,13 +113,13 @@ func TestWhy_FindsCustomersOfAnotherIssuer(t *testing.T) {
 	for name, kind := range map[string]string{user: "user", team: "organization"} {
 		hash := fmt.Sprintf("%x", sha256.Sum256([]byte(name)))
 		for _, q := range []explain.Question{{Subject: name}, {Subject: name, Kind: kind}, {SubjectSHA256: hash}} {
-			a, err := e.Server.Why(t.Context(), q, "")
+			a, err := e.Server.Explain.ForOperator(t.Context(), q, "")
 			if a.Subject.ID != name || a.Subject.Kind != kind || len(a.Refusals) != 1 || a.Refusals[0].RequestID != request {
 				t.Errorf("%+v: got %+v, %+v, %v; want the %s and its refusal", q, a.Subject, a.Refusals, err, kind)
 			}
 			e.Want(e.Send("POST", apitest.OrganizationsPath+stranger.Org+"/why", stranger.Token, q), 404, "not_found")
 		}
-		if found, err := e.Server.FindSubjects(t.Context(), name); len(found) != 1 || found[0].Subject.Buckets[0].Policy != "team" {
+		if found, err := e.Server.Explain.Find(t.Context(), name); len(found) != 1 || found[0].Subject.Buckets[0].Policy != "team" {
 			t.Errorf("%s: found %+v, %v; want the bucket that has refused", name, found, err)
 		}
 	}

@@ -248,7 +248,7 @@ func TestWhy_NamesTheSettingOfEachRefusal(t *testing.T) {
 			id := response.Header.Get("X-Request-Id")
 			var a explain.Answer
 			apitest.WaitFor(t, func() (err error) {
-				a, err = s.Server.Why(t.Context(), explain.Question{Subject: id}, "")
+				a, err = s.Server.Explain.ForOperator(t.Context(), explain.Question{Subject: id}, "")
 				return err
 			})
 			if len(a.Requests) != 1 || a.Requests[0].Setting != c.want {
@@ -281,7 +281,7 @@ func TestWhy_NamesTheBoundOfAnAddressesConnections(t *testing.T) {
 		second.Close()
 		t.Fatal("a second connection was served")
 	}
-	a, err := s.Server.Why(t.Context(), explain.Question{Subject: "127.0.0.1"}, "")
+	a, err := s.Server.Explain.ForOperator(t.Context(), explain.Question{Subject: "127.0.0.1"}, "")
 	if err != nil || len(a.Refusals) != 1 || !strings.HasSuffix(a.Refusals[0].Detail, "; http.max_connections_per_address = 1") {
 		t.Errorf("got %+v, %v", a.Refusals, err)
 	}

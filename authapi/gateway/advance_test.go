@@ -91,7 +91,7 @@ func TestAdvance_ShadowQuotaThatWouldWaitPaysOnlyTheCost(t *testing.T) {
 	t.Parallel()
 	e, key, spent := newAdvanced(t, true, func(c *authapi.Config) { apitest.UseQuotas(t, c) }, costing("70"))
 	e.Want(e.Send("GET", "/llm", key, nil), 200, "")
-	if counts := e.Server.ShadowCounts(); spent() != 70 || counts[0].Admitted != 1 {
+	if counts := e.Server.Edge.Live().ShadowCounts(); spent() != 70 || counts[0].Admitted != 1 {
 		t.Errorf("%d spent, %+v; want 70 for one request", spent(), counts)
 	}
 }

@@ -252,7 +252,7 @@ func TestSlots_EndOfLeaseCancelsTheRequest(t *testing.T) {
 		e.Cluster.SetUnavailable(nil)
 		wantBalance(e, credits, 0, 0)
 		wantBalance(e, calls, 0, 0)
-		if n := e.Server.LostSlots(); n != 1 {
+		if n := e.Server.Gateway.LostSlots(); n != 1 {
 			t.Errorf("%d requests count as cancelled, want 1", n)
 		}
 	})

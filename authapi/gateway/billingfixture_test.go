@@ -143,7 +143,7 @@ func (s *billingFixture) report(filter string) *usage.Report {
 	if err != nil {
 		s.T.Fatal(err)
 	}
-	r, _, err := s.Server.Usage().Report(s.T.Context(), usage.Request{Organization: "org_1", Query: query.Get, Has: query.Has})
+	r, _, err := s.Server.Usage.Report(s.T.Context(), usage.Request{Organization: "org_1", Query: query.Get, Has: query.Has})
 	if err != nil {
 		s.T.Fatalf("usage: %v", err)
 	}
@@ -193,7 +193,7 @@ func (s *billingFixture) check(outcome string, want bill) error {
 // checkRecords compares the records of the customer's only request with want. The settlement of a hold has a second record.
 func (s *billingFixture) checkRecords(want bill) error {
 	units, requests := map[string]int64{}, 0
-	records := s.Server.RequestLog().Find(requestlog.Filter{Owner: "acme"}, "", 10).Records
+	records := s.Server.Edge.RequestLog().Find(requestlog.Filter{Owner: "acme"}, "", 10).Records
 	for _, r := range records {
 		if !strings.HasSuffix(r.Path, "/settle") {
 			requests++
@@ -242,7 +242,7 @@ func (s *billingFixture) checkUnstated(records []requestlog.Record) error {
 // awaitRecords returns the customer's records, once there are so many.
 func (s *billingFixture) awaitRecords(want int) (records []requestlog.Record) {
 	apitest.Eventually(s.T, "the records of the requests", func() bool {
-		records = s.Server.RequestLog().Find(requestlog.Filter{Owner: "acme"}, "", 10).Records
+		records = s.Server.Edge.RequestLog().Find(requestlog.Filter{Owner: "acme"}, "", 10).Records
 		return len(records) == want
 	})
 	return records
@@ -431,7 +431,7 @@ func (s *billingFixture) stopDuringReadAhead() {
 	s.changeRoute(func(r *route.Route) { r.IncludeUsage = true })
 	s.begin("POST", "/llm", "Content-Encoding: gzip\r\nContent-Length: 100000\r\n\r\n\x1f")
 	apitest.Eventually(s.T, "the request has a place", func() bool {
-		return slices.ContainsFunc(s.Server.Upstreams(), func(u gateway.UpstreamCount) bool { return u.InFlight == 1 })
+		return slices.ContainsFunc(s.Server.Gateway.Upstreams(), func(u gateway.UpstreamCount) bool { return u.InFlight == 1 })
 	})
 	s.stop()
 }
@@ -554,7 +554,7 @@ func (s *billingFixture) stop() {
 func (s *billingFixture) isolate() {
 	s.Cluster.SetUnavailable(state.ErrUnavailable)
 	defer s.Cluster.SetUnavailable(nil)
-	apitest.Eventually(s.T, "the end of the lease", func() bool { return s.Server.LostSlots() == 1 })
+	apitest.Eventually(s.T, "the end of the lease", func() bool { return s.Server.Gateway.LostSlots() == 1 })
 }
 
 // kill sends the usage that the next process would find if this one were killed now. The limiter's files would keep

@@ -94,7 +94,7 @@ func TestCredentials_TheApplicationsOwn(t *testing.T) {
 		for i := 0; i < len(tt.sent); i += 2 {
 			d.Headers = append(d.Headers, web.HeaderPair{Name: tt.sent[i], Value: tt.sent[i+1]})
 		}
-		described := e.Server.CheckDescribed(d)
+		described := e.Server.Edge.CheckDescribed(d)
 		got = http.Header{}
 		for _, h := range described.Headers {
 			got.Add(h.Name, h.Value)
@@ -360,8 +360,8 @@ func TestSchemes(t *testing.T) {
 		for pair := range slices.Chunk(headers, 2) {
 			described.Headers = append(described.Headers, web.HeaderPair{Name: strings.ToLower(pair[0]), Value: pair[1]})
 		}
-		a := e.Server.CheckDescribed(&described)
-		if got := e.Server.Withheld(&a, "authorization"); got == tt.passed {
+		a := e.Server.Edge.CheckDescribed(&described)
+		if got := e.Server.Edge.Withheld(&a, "authorization"); got == tt.passed {
 			t.Errorf("%s: Envoy removes Authorization: %v, want %v", name, got, !tt.passed)
 		}
 	}

@@ -252,7 +252,7 @@ func (s *crossing) play(q crossedRequest, r crossedResponse, framing string, reu
 	}
 	var records []requestlog.Record
 	apitest.Eventually(s.T, "the request's record", func() bool {
-		records = s.Server.RequestLog().Find(requestlog.Filter{Request: id}, "", 1).Records
+		records = s.Server.Edge.RequestLog().Find(requestlog.Filter{Request: id}, "", 1).Records
 		return len(records) == 1
 	})
 	for _, cost := range records[0].Costs {

@@ -26,7 +26,7 @@ func wantCutBy(e *apitest.API, path, setting string) {
 	e.T.Helper()
 	var id string
 	apitest.WaitFor(e.T, func() error {
-		failed := e.Server.RequestLog().Find(requestlog.Filter{StatusFrom: 400, OrBrokenOff: true}, "", 10).Records
+		failed := e.Server.Edge.RequestLog().Find(requestlog.Filter{StatusFrom: 400, OrBrokenOff: true}, "", 10).Records
 		for _, r := range failed {
 			if r.Path == path && r.Code != "" && r.Setting == setting {
 				id = r.RequestID
@@ -35,7 +35,7 @@ func wantCutBy(e *apitest.API, path, setting string) {
 		}
 		return fmt.Errorf("the failed requests are %+v, want %s with a code and %q", failed, path, setting)
 	})
-	why, err := e.Server.Why(e.T.Context(), explain.Question{Subject: id}, "")
+	why, err := e.Server.Explain.ForOperator(e.T.Context(), explain.Question{Subject: id}, "")
 	if err != nil || len(why.Refusals) != 1 || !strings.HasSuffix(why.Refusals[0].Detail, setting) {
 		e.T.Errorf("why has %+v and %v, want %q", why.Refusals, err, setting)
 	}
@@ -172,7 +172,7 @@ func TestDownloads_SlowReaderDoesNotPause_Long(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if records := e.Server.RequestLog().Find(requestlog.Filter{}, "", 1).Records; len(records) > 0 {
+	if records := e.Server.Edge.RequestLog().Find(requestlog.Filter{}, "", 1).Records; len(records) > 0 {
 		t.Errorf("the download has ended: %+v", records)
 	}
 }
@@ -181,7 +181,7 @@ func TestDownloads_SlowReaderDoesNotPause_Long(t *testing.T) {
 func TestDownloads_EndOnlyWithAccess(t *testing.T) {
 	t.Parallel()
 	f := newFeed(t, func(_ *authapi.Config, r *route.Route) { r.MaxRequests = 2 })
-	if err := f.Server.Maintain(t.Context()); err != nil { // it makes the key that signs tokens
+	if err := f.Server.Operator.Maintain(t.Context()); err != nil { // it makes the key that signs tokens
 		t.Fatal(err)
 	}
 	secret, record := apitest.NewKey("events:read")

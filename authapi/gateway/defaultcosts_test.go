@@ -25,12 +25,12 @@ func TestDefaultCosts_HaveACauseAndARequest(t *testing.T) {
 			s.Clock.Advance(9 * time.Minute)
 			run(s)
 			id := slices.DeleteFunc(s.awaitRecords(2), func(r requestlog.Record) bool { return r.RequestID == paidAsStated })[0].RequestID
-			got := s.Server.DefaultCosts()
+			got := s.Server.Gateway.DefaultCosts()
 			if len(got) != 1 || got[0].Requests != 2 || got[0].Defaults != 1 || got[0].RequestID != id || !strings.Contains(got[0].Cause, cause) {
 				t.Errorf("got %+v, want one of two requests, with the id %s", got, id)
 			}
 			s.Clock.Advance(10 * time.Minute)
-			if got := s.Server.DefaultCosts(); got != nil {
+			if got := s.Server.Gateway.DefaultCosts(); got != nil {
 				t.Errorf("ten minutes later, got %+v, want nothing", got)
 			}
 		})

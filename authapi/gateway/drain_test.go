@@ -19,11 +19,11 @@ func TestLongestRunningTimeout(t *testing.T) {
 			t.Fatal(err)
 		}
 		running := s.beginStream(closing)
-		if got := s.Server.LongestRunningTimeout(); got != want {
+		if got := s.Server.Gateway.LongestRunningTimeout(); got != want {
 			t.Errorf("with an idle timeout of %v: got %v, want %v", idle, got, want)
 		}
 		s.resume()
 		io.Copy(io.Discard, running)
-		apitest.Eventually(t, "no timeout after the answer", func() bool { return s.Server.LongestRunningTimeout() == 0 })
+		apitest.Eventually(t, "no timeout after the answer", func() bool { return s.Server.Gateway.LongestRunningTimeout() == 0 })
 	}
 }

@@ -169,7 +169,7 @@ var endings = map[string][]ending{
 	}),
 	"Envoy over gRPC": checks(served(routeCost), func(s *billingFixture, method, path string) int {
 		headers := []web.HeaderPair{{Name: "x-api-key", Value: s.key}}
-		return s.Server.CheckDescribed(&edge.Description{Method: method, Host: "a", Path: path, Headers: headers}).Status
+		return s.Server.Edge.CheckDescribed(&edge.Description{Method: method, Host: "a", Path: path, Headers: headers}).Status
 	}),
 	"verify":             checks(served(routeCost), verifies("", 0)),
 	"verify with a cost": checks(stated(highCost), verifies("cost", highCost)),

@@ -81,6 +81,7 @@ type Config struct {
 	State    State
 	Warnings *warning.Recorder // nil: none are recorded
 	Tracer   trace.Tracer      // nil: requests are not traced
+	Dial     Dial              // nil: TCP
 
 	HTTP   apiconfig.HTTP
 	Memory int64 // bytes that the process may use
@@ -109,6 +110,9 @@ type Gateway struct {
 
 // New returns the Gateway for cfg. It starts no goroutines.
 func New(cfg Config) *Gateway {
+	if cfg.Dial == nil {
+		cfg.Dial = dialTCP
+	}
 	g := &Gateway{
 		cfg: cfg, edge: cfg.Edge, browsers: cfg.Browsers, clock: cfg.Clock,
 		log:       cfg.Logger,
@@ -155,7 +159,7 @@ func (g *Gateway) Configure(set *policy.Set) (proxies map[*route.CompiledRoute]e
 		if r.Upstreams == nil {
 			continue
 		}
-		p := &proxy{CompiledRoute: r, gateway: g, pool: newUpstreams(r), history: new(history)}
+		p := &proxy{CompiledRoute: r, gateway: g, pool: newUpstreams(r, g.cfg.Dial), history: new(history)}
 		for name, value := range r.Settings.UpstreamHeaders {
 			p.headers.add([]byte(http.CanonicalHeaderKey(name)), []byte(value))
 		}

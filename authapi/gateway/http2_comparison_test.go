@@ -132,7 +132,7 @@ func (l *mixedLoad) run(t *testing.T, connect func(s *site, down, up *wire) func
 		all.Wait()
 		time.Sleep(time.Minute) // a response that was cut is read on for its cost
 		o.bill = s.Spent("tokens", tokens, "org_1")
-		for _, r := range s.Server.RequestLog().Find(requestlog.Filter{}, "", 1000).Records {
+		for _, r := range s.Server.Edge.RequestLog().Find(requestlog.Filter{}, "", 1000).Records {
 			if r.Status == http.StatusOK && r.Code == "" {
 				o.successes++
 			}

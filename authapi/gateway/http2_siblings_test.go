@@ -198,7 +198,7 @@ func TestHTTP2_TheRecordShowsAReset(t *testing.T) {
 				c.must(c.WriteRSTStream(1, http2.ErrCodeCancel))
 			}
 			time.Sleep(time.Minute)
-			records := s.Server.RequestLog().Find(requestlog.Filter{}, "", 2).Records
+			records := s.Server.Edge.RequestLog().Find(requestlog.Filter{}, "", 2).Records
 			if len(records) != 1 || records[0].Code != tt.code || !strings.HasPrefix(records[0].Setting, tt.setting) {
 				t.Fatalf("got %+v, want one record with the code %q and the setting %q", records, tt.code, tt.setting)
 			}
@@ -276,7 +276,7 @@ func TestHTTP2_AnAddressHasABoundedBacklog(t *testing.T) {
 	t.Run("a trusted proxy", apitest.Bubbled(func(t *testing.T) {
 		s := newSite(t, func(c *authapi.Config, _ *route.Route) { apitest.TrustLoopback(c) })
 		s.holdBacklog(0)
-		if got, open := s.connectFrames(noWindow).accepts(refusedByGo...), s.Server.Connections().Open; got != 20 || open != 6 {
+		if got, open := s.connectFrames(noWindow).accepts(refusedByGo...), s.Server.Acceptor.Connections().Open; got != 20 || open != 6 {
 			t.Errorf("the node has read %d of 20 requests, and %d of 6 connections are open", got, open)
 		}
 	}))

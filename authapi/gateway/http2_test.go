@@ -293,7 +293,7 @@ func TestHTTP2_RevocationResetsOnlyASocketWithoutProgress(t *testing.T) {
 			record.RevokedAt = 1
 			s.Cluster.PutKey(record)
 			s.wantRunning(5*time.Second, tt.left)
-			if got := s.Server.Connections().Open; got != tt.left {
+			if got := s.Server.Acceptor.Connections().Open; got != tt.left {
 				t.Errorf("%d connections are open, want %d", got, tt.left)
 			}
 			if tt.left > 0 {
@@ -311,7 +311,7 @@ func TestHTTP2_ABlockedSocketWithoutStreamsEnds(t *testing.T) {
 			c.must(c.WritePing(false, [8]byte{}))
 		}
 		time.Sleep(11 * time.Second)
-		if got := s.Server.Connections().Open; got != 0 {
+		if got := s.Server.Acceptor.Connections().Open; got != 0 {
 			t.Errorf("%d connections are open after http.write_timeout, want 0", got)
 		}
 	})
@@ -416,9 +416,9 @@ func TestHTTP2_ShutdownFinishesRunningStreams(t *testing.T) {
 		s.wantRunning(time.Second, 1)
 		go func() { stopped <- s.Server.Shutdown(t.Context()) }()
 		synctest.Wait()
-		if busy.Available() > 0 || idle.Available() > 0 || s.Server.EarlierRequests() != 1 {
+		if busy.Available() > 0 || idle.Available() > 0 || s.Server.Edge.EarlierRequests() != 1 {
 			t.Errorf("the connections take %d and %d further streams, and %d requests run; want 0, 0 and 1",
-				busy.Available(), idle.Available(), s.Server.EarlierRequests())
+				busy.Available(), idle.Available(), s.Server.Edge.EarlierRequests())
 		}
 		time.Sleep(5 * time.Second)
 		close(s.released)
@@ -441,7 +441,7 @@ func TestHTTP2_StreamsHaveTheBoundsOfConnections(t *testing.T) {
 				all.Go(func() { clients[i%2].fetch("held", s.key, nil) })
 			}
 			s.wantRunning(time.Second, 8)
-			if got := s.Server.Connections().Refused; got != 4 {
+			if got := s.Server.Acceptor.Connections().Refused; got != 4 {
 				t.Errorf("%d streams count as refused, want 4", got)
 			}
 			close(s.released)

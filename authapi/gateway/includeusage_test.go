@@ -120,11 +120,11 @@ func TestIncludeUsage_ByPath(t *testing.T) {
 			if a.Status != http.StatusOK || strings.Contains(a.Body, "total_tokens") {
 				t.Errorf("got %d %s, want a stream without its usage", a.Status, a.Body)
 			}
-			apitest.Eventually(t, "the end of the request", func() bool { return e.Server.DefaultCosts() != nil })
+			apitest.Eventually(t, "the end of the request", func() bool { return e.Server.Gateway.DefaultCosts() != nil })
 			if paid := e.Spent("tokens", rule, "org_1"); paid != tt.paid {
 				t.Errorf("paid %d, want %d", paid, tt.paid)
 			}
-			got := e.Server.DefaultCosts()[0]
+			got := e.Server.Gateway.DefaultCosts()[0]
 			if (got.UnstatedStreams == 1) != (tt.cure != "") || !strings.Contains(got.StreamCure, tt.cure) {
 				t.Errorf("the status has %+v, want the cure %q", got, tt.cure)
 			}

@@ -9,7 +9,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/internal/testhook"
+	"sluice/authapi/gateway"
 	"sluice/authapi/policy/route"
 )
 
@@ -18,10 +18,9 @@ func TestDial_APauseIsNotATimeout(t *testing.T) {
 	const connect = 5 * time.Second
 	for took, want := range map[time.Duration]int{connect: 504, 2 * connect: 200} {
 		apitest.InBubble(t, func(t *testing.T) {
-			dial := testhook.Dial
-			defer func() { testhook.Dial = dial }()
+			var dial gateway.Dial
 			paused := false
-			testhook.Dial = func(ctx context.Context, d *net.Dialer, address string) (net.Conn, error) {
+			pausing := func(ctx context.Context, d *net.Dialer, address string) (net.Conn, error) {
 				if paused {
 					return dial(ctx, d, address)
 				}
@@ -29,7 +28,10 @@ func TestDial_APauseIsNotATimeout(t *testing.T) {
 				time.Sleep(took)
 				return nil, &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded}
 			}
-			e := newRoute(t, func(_ *authapi.Config, r *route.Route) { r.ConnectTimeout, r.Retries = connect, -1 }, newScript(t, good).url)
+			e := newRoute(t, func(c *authapi.Config, r *route.Route) {
+				dial, c.Dial = c.Dial, pausing
+				r.ConnectTimeout, r.Retries = connect, -1
+			}, newScript(t, good).url)
 			if got := e.Do("POST", "/x", "body").Status; got != want {
 				t.Errorf("the timeout is noticed after %v: got %d, want %d", took, got, want)
 			}

@@ -60,8 +60,8 @@ func TestNamedCredentials(t *testing.T) {
 		}
 	}
 	e.Want(e.Do("GET", "/api/v1/auth/me?apikey="+escaped, "", "x-goog-api-key", key), 401, "")
-	a := e.Server.CheckDescribed(&edge.Description{Method: "GET", Host: "a.example", Path: path + "?apikey=" + key})
-	if !e.Server.Withheld(&a, "x-goog-api-key") || e.Server.Withheld(&a, "x-api-key") || a.WithheldParameters("/x?z=1&flag") != nil ||
+	a := e.Server.Edge.CheckDescribed(&edge.Description{Method: "GET", Host: "a.example", Path: path + "?apikey=" + key})
+	if !e.Server.Edge.Withheld(&a, "x-goog-api-key") || e.Server.Edge.Withheld(&a, "x-api-key") || a.WithheldParameters("/x?z=1&flag") != nil ||
 		!slices.Equal(a.WithheldParameters("/x?z=1&api%6Bey=k"), []string{"api%6Bey"}) {
 		t.Errorf("Envoy would not remove exactly the route's places: %+v", a)
 	}
@@ -133,8 +133,8 @@ func TestNoCredentials(t *testing.T) {
 		if !strings.Contains(got, sent[0]+": "+sent[1]+"\r") || !strings.Contains(got, "X-Auth-Method: anonymous\r") {
 			t.Errorf("the upstream got %s, want %q from an anonymous caller", got, sent)
 		}
-		a := e.Server.CheckDescribed(&edge.Description{Method: "GET", Host: "a.example", Path: path})
-		if e.Server.Withheld(&a, sent[0]) {
+		a := e.Server.Edge.CheckDescribed(&edge.Description{Method: "GET", Host: "a.example", Path: path})
+		if e.Server.Edge.Withheld(&a, sent[0]) {
 			t.Errorf("Envoy would remove %s", sent[0])
 		}
 	}

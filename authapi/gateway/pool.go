@@ -14,7 +14,6 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"sluice/authapi/edge/conn"
-	"sluice/authapi/internal/testhook"
 	"sluice/authapi/policy/route"
 )
 
@@ -25,6 +24,7 @@ type connPool struct {
 	tls     *tls.Config // nil for http
 	connect time.Duration
 	maxIdle int
+	dialer  Dial
 
 	mu      sync.Mutex      // guards what follows; lock order: upstreamConn.mu -> mu
 	idle    []*upstreamConn // the most recently used is last
@@ -33,12 +33,12 @@ type connPool struct {
 
 // newConnPool returns the pool for u. connect bounds the dial, and then the TLS handshake. A nil ca means the system's
 // authorities.
-func newConnPool(u route.Upstream, connect time.Duration, maxIdle int, ca *x509.CertPool) *connPool {
+func newConnPool(u route.Upstream, connect time.Duration, maxIdle int, ca *x509.CertPool, dial Dial) *connPool {
 	host, err := httpguts.PunycodeHostPort(u.Host)
 	if err != nil {
 		host = u.Host // the dial reports the bad name
 	}
-	p := &connPool{host: host, connect: connect, maxIdle: maxIdle}
+	p := &connPool{host: host, connect: connect, maxIdle: maxIdle, dialer: dial}
 	if zone, end := strings.IndexByte(host, '%'), strings.LastIndexByte(host, ']'); 0 <= zone && zone < end {
 		p.host = host[:zone] + host[end:] // an IPv6 zone means nothing to the upstream
 	}
@@ -71,11 +71,18 @@ func (p *connPool) dial(ctx context.Context) (*upstreamConn, error) {
 	return c, err
 }
 
+// Dial connects to an upstream's address with d.
+type Dial func(ctx context.Context, d *net.Dialer, address string) (net.Conn, error)
+
+func dialTCP(ctx context.Context, d *net.Dialer, address string) (net.Conn, error) {
+	return d.DialContext(ctx, "tcp", address)
+}
+
 // dialOnce sets began to the start of its last step, because each step has the whole timeout. It ignores HTTPS_PROXY, which operators
 // set for webhooks and issuers. Most upstreams are in a private network that such a proxy cannot reach.
 func (p *connPool) dialOnce(ctx context.Context, began *time.Time) (*upstreamConn, error) {
 	dialer := net.Dialer{Timeout: p.connect, KeepAlive: conn.KeepAlive}
-	tcp, err := testhook.Dial(ctx, &dialer, p.address)
+	tcp, err := p.dialer(ctx, &dialer, p.address)
 	if err != nil {
 		return nil, err
 	}

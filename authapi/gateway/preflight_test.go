@@ -13,6 +13,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/warning"
 )
 
 var preflightHeaders = []string{"Origin", "https://page.example", "Access-Control-Request-Method", "GET"}
@@ -73,7 +74,7 @@ func TestPreflight_YieldsOnlyAPreflightsResponse(t *testing.T) {
 		}
 		apitest.WantHeaders(t, a)
 	}
-	for _, u := range e.Server.Upstreams() {
+	for _, u := range e.Server.Gateway.Upstreams() {
 		if u.Failure != "" {
 			t.Errorf("the upstream of %s has the failure %q, want none", u.Route, u.Failure)
 		}
@@ -104,7 +105,7 @@ func TestPreflight_PassesOnlyIfAsked(t *testing.T) {
 			})
 			e.EveryWay("OPTIONS", path)
 			e.EveryWay("OPTIONS", path+"?sluice-probe=1", preflightHeaders...)
-			if got := e.Server.RefusedPreflights(); got != nil {
+			if got := e.Server.Warnings.Subjects(warning.RefusedPreflight); got != nil {
 				t.Errorf("after a plain OPTIONS and a probe, %q are noted, want no route", got)
 			}
 			for way, a := range e.EveryWay("OPTIONS", path, preflightHeaders...) {
@@ -112,7 +113,7 @@ func TestPreflight_PassesOnlyIfAsked(t *testing.T) {
 					t.Errorf("%s: got %d, want %d", way, a.Status, tt.status)
 				}
 			}
-			if got := e.Server.RefusedPreflights(); !slices.Equal(got, tt.noted) {
+			if got := e.Server.Warnings.Subjects(warning.RefusedPreflight); !slices.Equal(got, tt.noted) {
 				t.Errorf("%q are noted, want %q", got, tt.noted)
 			}
 			if tt.status == http.StatusOK {

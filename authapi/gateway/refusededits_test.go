@@ -47,7 +47,7 @@ func TestRefusedEdits_OneSuccessClearsAnUpstreamForGood(t *testing.T) {
 				t.Fatalf("got the status %d, want %d", res.StatusCode, wantStatus)
 			}
 		}
-		if got := e.Server.Warnings().IsOn(warning.EditRefused); got != wantWarning {
+		if got := e.Server.Warnings.IsOn(warning.EditRefused); got != wantWarning {
 			t.Fatalf("after %d streams with the status %d, the warning is %t, want %t", streams, wantStatus, got, wantWarning)
 		}
 	}

@@ -32,8 +32,8 @@ func TestRemovedHeaders_AreLoggedOnce(t *testing.T) {
 		if got.Status != 200 || strings.Contains(fmt.Sprint(got), secret) {
 			t.Fatalf("got %v, want a 200 without the reserved headers", got)
 		}
-		a := e.Server.CheckDescribed(&edge.Description{Method: "GET", Host: "a.example", Path: path})
-		if !e.Server.Withheld(&a, "x-auth-envoy") || e.Server.Withheld(&a, "x-forwarded-proto") {
+		a := e.Server.Edge.CheckDescribed(&edge.Description{Method: "GET", Host: "a.example", Path: path})
+		if !e.Server.Edge.Withheld(&a, "x-auth-envoy") || e.Server.Edge.Withheld(&a, "x-forwarded-proto") {
 			t.Fatal("Envoy would remove other headers than the reserved one")
 		}
 	}

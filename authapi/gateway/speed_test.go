@@ -73,7 +73,7 @@ func beginLargeDownload(t *testing.T, paid bool, upstreamTimeout time.Duration) 
 }
 
 func (d largeDownload) records() []requestlog.Record {
-	return d.Server.RequestLog().Find(requestlog.Filter{}, "", 1).Records
+	return d.Server.Edge.RequestLog().Find(requestlog.Filter{}, "", 1).Records
 }
 
 // read takes bursts of so many bytes, with a pause after each. It returns after the time total, or when the request has ended.
@@ -136,7 +136,7 @@ func TestLowestSpeed_ATricklingClientIsCutAndPaysNoLess_Long(t *testing.T) {
 				d.wantPaid(largeCost)
 			}
 			wantCutBy(d.API, "/x/large", `http.write_timeout = "2s"`)
-			why, err := d.Server.Why(t.Context(), explain.Question{Subject: d.records()[0].RequestID}, "")
+			why, err := d.Server.Explain.ForOperator(t.Context(), explain.Question{Subject: d.records()[0].RequestID}, "")
 			if err != nil || len(why.Refusals) != 1 || !strings.Contains(why.Refusals[0].Detail, "less than 32 KiB a second") {
 				t.Errorf("why has %+v and %v, want the lowest speed", why.Refusals, err)
 			}

@@ -244,7 +244,7 @@ func TestEvents_OutlastTheirToken(t *testing.T) {
 	revoke(&record)
 	f.Cluster.PutKey(record)
 	ofKey.wantEnd("after the token's key was revoked", nil)
-	if _, err := f.Server.RevokeToken(t.Context(), operator.Operator{}, operator.TokenRevocation{Issuer: issuer.Name, Subject: "alice"}); err != nil {
+	if _, err := f.Server.Operator.RevokeToken(t.Context(), operator.Operator{}, operator.TokenRevocation{Issuer: issuer.Name, Subject: "alice"}); err != nil {
 		t.Fatal(err)
 	}
 	ofIssuer.wantEnd("after its subject was revoked", nil)
@@ -323,7 +323,7 @@ func TestEvents_KeepServing(t *testing.T) {
 	f := newFeed(t, nil)
 	key, _ := f.newKey()
 	subscription, late, response := f.open("GET", "/x", key), f.ask("GET /x HTTP/1.1", key, ""), f.open("POST", "/paid", key)
-	f.Server.BeginStop()
+	f.Server.Edge.MarkRequests()
 	f.Server.SetDraining()
 	f.Server.KeepServing()
 	f.Want(f.Do("GET", "/readyz", ""), 200, "")
@@ -334,11 +334,11 @@ func TestEvents_KeepServing(t *testing.T) {
 	again := f.open("GET", "/x", key)
 	f.awaitChecks()
 	again.wantOpen("if it began during the stop")
-	if got := f.Server.EarlierRequests(); got != 1 {
+	if got := f.Server.Edge.EarlierRequests(); got != 1 {
 		t.Errorf("%d earlier requests are running, want 1", got)
 	}
 	close(response.next)
-	apitest.Eventually(t, "no earlier request", func() bool { return f.Server.EarlierRequests() == 0 })
+	apitest.Eventually(t, "no earlier request", func() bool { return f.Server.Edge.EarlierRequests() == 0 })
 }
 
 // wantFull checks that a request is refused, and that the refusal names the bound.
@@ -527,7 +527,7 @@ func TestFullRoute_NamesTheCaller(t *testing.T) {
 				if a.Status != 503 || strings.Contains(a.Body, record.ID) {
 					t.Fatalf("got %d %s, want a 503 that names no other caller", a.Status, a.Body)
 				}
-				why, err := f.Server.Why(t.Context(), explain.Question{Subject: a.Header.Get("X-Request-Id")}, "")
+				why, err := f.Server.Explain.ForOperator(t.Context(), explain.Question{Subject: a.Header.Get("X-Request-Id")}, "")
 				if err != nil || len(why.Refusals) != 1 || !strings.HasSuffix(why.Refusals[0].Detail, want) {
 					return fmt.Errorf("why has %+v and %v, want %q", why.Refusals, err, want)
 				}
@@ -598,7 +598,7 @@ func TestWebSocket_MakesRoom(t *testing.T) {
 			if body, _ := io.ReadAll(resp.Body); !strings.Contains(string(body), bound) {
 				t.Errorf("the refusal is %s, want it to name %s", body, bound)
 			}
-			why, err := e.Server.Why(t.Context(), explain.Question{Subject: resp.Header.Get("X-Request-Id")}, "")
+			why, err := e.Server.Explain.ForOperator(t.Context(), explain.Question{Subject: resp.Header.Get("X-Request-Id")}, "")
 			if err != nil || len(why.Refusals) != 1 || !strings.HasSuffix(why.Refusals[0].Detail, "holds 2)") {
 				t.Errorf("why has %+v and %v, want it to name the caller", why.Refusals, err)
 			}

@@ -118,7 +118,7 @@ func TestTokenPrices_AreNotToldToSetATagField(t *testing.T) {
 			s.sellTokens(field)
 			says(`{"usage":{"input_tokens":10}}`)(s)
 			s.awaitRecords(1)
-			got := s.Server.DefaultCosts()
+			got := s.Server.Gateway.DefaultCosts()
 			if len(got) != 1 || !strings.Contains(got[0].TagCure, want) || strings.Contains(got[0].TagCure, "tag_field =") {
 				t.Errorf("got %+v, want the advice %q", got, want)
 			}

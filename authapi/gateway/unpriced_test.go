@@ -29,7 +29,7 @@ func TestUnpricedAnswers_AreAShareOfPricedRequests(t *testing.T) {
 				if len(s.report("").Data) == 0 {
 					return errors.New("the request has not ended")
 				}
-				got := [2]uint64{s.Server.UnpricedAnswers(), s.Server.PricedRequests()}
+				got := [2]uint64{s.Server.Gateway.UnpricedAnswers(), s.Server.Gateway.PricedRequests()}
 				if want := [2]uint64{c.unpriced, policies}; got != want {
 					return fmt.Errorf("the unpriced answers and the priced requests are %v, want %v", got, want)
 				}

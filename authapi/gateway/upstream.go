@@ -97,14 +97,14 @@ func (h *health) serves(c *edge.Call) bool {
 }
 
 // newUpstreams prepares the clients of one route.
-func newUpstreams(matched *route.CompiledRoute) *upstreams {
+func newUpstreams(matched *route.CompiledRoute, dial Dial) *upstreams {
 	r := &matched.Settings
 	p := &upstreams{
 		maxFails: r.MaxFails, eject: r.EjectTime, retries: r.Retries, maxRequests: r.MaxRequests,
 		connect: r.ConnectTimeout, timeout: r.Timeout, authorities: r.UpstreamCA,
 	}
 	for _, address := range matched.Upstreams {
-		conns := newConnPool(address, r.ConnectTimeout, r.MaxRequests, r.UpstreamCA)
+		conns := newConnPool(address, r.ConnectTimeout, r.MaxRequests, r.UpstreamCA, dial)
 		p.all = append(p.all, &upstream{Upstream: address, conns: conns, took: histogram.New(histogram.Bounds)})
 	}
 	return p

@@ -104,7 +104,7 @@ func newRoute(t *testing.T, change func(*authapi.Config, *route.Route), upstream
 	})
 }
 
-func upstream(e *apitest.API, i int) gateway.UpstreamCount { return e.Server.Upstreams()[i] }
+func upstream(e *apitest.API, i int) gateway.UpstreamCount { return e.Server.Gateway.Upstreams()[i] }
 
 func TestUpstreams_InTurn(t *testing.T) {
 	t.Parallel()
@@ -140,7 +140,7 @@ func TestUpstreams_DeadOneIsLeftOut(t *testing.T) {
 	if got.Failed != 2 || got.Ejections != 1 || got.Up {
 		t.Errorf("the dead one: %+v, want it left out after 2 failures", got)
 	}
-	if n := e.Server.GatewayRoutes()[0].Retries; n != 2 {
+	if n := e.Server.Gateway.GatewayRoutes()[0].Retries; n != 2 {
 		t.Errorf("%d retries, want 2", n)
 	}
 	// Its time is over, and it is dead still: one attempt, and left out for twice as long.
@@ -223,7 +223,7 @@ func TestUpstreams_HealthyOneIsFound(t *testing.T) {
 					}
 				}
 				if failed > failing*(maxFails+1) {
-					t.Fatalf("seed %d, step %d: %d requests failed with %d failing upstreams: %+v", seed, step, failed, failing, e.Server.Upstreams())
+					t.Fatalf("seed %d, step %d: %d requests failed with %d failing upstreams: %+v", seed, step, failed, failing, e.Server.Gateway.Upstreams())
 				}
 				e.Clock.Advance(time.Duration(random.IntN(15)) * time.Second)
 			}

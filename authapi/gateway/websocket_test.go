@@ -27,7 +27,7 @@ import (
 func wantSockets(e *apitest.API, n int64) {
 	e.T.Helper()
 	for deadline := time.Now().Add(apitest.Timeout); ; {
-		open, flight := e.Server.GatewayRoutes()[0].WebSockets, upstream(e, 0).InFlight
+		open, flight := e.Server.Gateway.GatewayRoutes()[0].WebSockets, upstream(e, 0).InFlight
 		if open == n && flight == n {
 			return
 		}

@@ -34,7 +34,7 @@ func newBudget(t *testing.T, change func(*policy.Policy)) *service {
 // balance returns what is left for a user, or the debt as a negative number.
 func (s *service) balance(user string) int64 {
 	s.t.Helper()
-	st, _, err := s.api.LimitDescriptors("edge", []ratelimit.Descriptor{{Entries: entries("user", user)}})
+	st, _, err := s.api.Checks.LimitDescriptors("edge", []ratelimit.Descriptor{{Entries: entries("user", user)}})
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -81,7 +81,7 @@ func TestShouldRateLimit_ChargeFillsAnOwnLimit(t *testing.T) {
 			t.Errorf("call %d with %d hits: %v", i, hits, resp)
 		}
 	}
-	if got, err := s.api.Subject("descriptor:edge:user=%61"); err != nil || len(got.Buckets) != 2 || got.Buckets[0].Rule.Window != 3600 {
+	if got, err := s.api.Operator.Subject("descriptor:edge:user=%61"); err != nil || len(got.Buckets) != 2 || got.Buckets[0].Rule.Window != 3600 {
 		t.Errorf("%+v, %v; want the bucket in debt and that of the rule", got, err)
 	}
 }

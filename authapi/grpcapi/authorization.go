@@ -42,18 +42,20 @@ func (a *authorization) Check(ctx context.Context, req *authv3.CheckRequest) (*a
 		return nil, err
 	}
 	d.Done = ctx.Done()
-	answer := a.server.api.CheckDescribed(d)
+	answer := a.server.cfg.Edge.CheckDescribed(d)
 	switch {
 	case answer.Status == http.StatusOK:
 		// An application that trusts its proxy must get no other host than the one that was checked.
 		answer.Headers = append(answer.Headers, web.HeaderPair{Name: forwardedHost, Value: d.Host})
-		names := append(a.server.api.IdentityHeaderNames(), edge.RealIPHeader, forwardedHost)
+		names := append(a.server.cfg.Edge.IdentityHeaderNames(), edge.RealIPHeader, forwardedHost)
 		if slices.ContainsFunc(answer.Headers, isAuthorization) { // the route forwards tokens
 			names = append(names, "Authorization")
 		}
 		resp := allowed(answer, names, a.withheld(&answer, req.GetAttributes().GetRequest().GetHttp()))
 		hideCredentials(resp.GetOkResponse(), d, "sec-websocket-protocol", ", ", edge.WithoutCredential)
-		hideCredentials(resp.GetOkResponse(), d, "cookie", "; ", a.server.api.WithoutCookies)
+		hideCredentials(resp.GetOkResponse(), d, "cookie", "; ", func(cookies string) string {
+			return string(a.server.cfg.Browsers.WithoutCookies([]byte(cookies)))
+		})
 		resp.GetOkResponse().QueryParametersToRemove = answer.WithheldParameters(d.Path)
 		return resp, nil
 	case answer.Status >= http.StatusInternalServerError:
@@ -81,7 +83,7 @@ func (a *authorization) descriptionOf(from *authv3.AttributeContext) (*edge.Desc
 			d.HasBody = true
 		}
 		switch {
-		case a.server.api.ReadsHeader(name):
+		case a.server.cfg.Edge.ReadsHeader(name):
 			d.Headers = append(d.Headers, web.HeaderPair{Name: name, Value: value})
 		case name == "x-request-id":
 			d.RequestID = value
@@ -123,12 +125,12 @@ func (a *authorization) descriptionOf(from *authv3.AttributeContext) (*edge.Desc
 // withheld lists the headers of an admitted request that must not reach the application as the client sent them.
 func (a *authorization) withheld(answer *edge.Answer, r *authv3.AttributeContext_HttpRequest) (names []string) {
 	for name := range r.GetHeaders() {
-		if a.server.api.Withheld(answer, name) {
+		if a.server.cfg.Edge.Withheld(answer, name) {
 			names = append(names, name)
 		}
 	}
 	for _, h := range r.GetHeaderMap().GetHeaders() {
-		if a.server.api.Withheld(answer, h.GetKey()) {
+		if a.server.cfg.Edge.Withheld(answer, h.GetKey()) {
 			names = append(names, h.GetKey())
 		}
 	}

@@ -17,7 +17,7 @@ type gubernator struct {
 
 // GetRateLimits implements the service.
 func (g *gubernator) GetRateLimits(ctx context.Context, req *gubernatorpb.GetRateLimitsReq) (*gubernatorpb.GetRateLimitsResp, error) {
-	resp, err := g.server.api.GetRateLimits(ctx, "", req)
+	resp, err := g.server.cfg.Checks.GetRateLimits(ctx, "", req)
 	if err != nil {
 		return nil, g.server.failure("GetRateLimits", err)
 	}
@@ -26,7 +26,7 @@ func (g *gubernator) GetRateLimits(ctx context.Context, req *gubernatorpb.GetRat
 
 // HealthCheck implements the service. Like Gubernator's own it fails with UNAVAILABLE if the node is not fit for traffic.
 func (g *gubernator) HealthCheck(context.Context, *gubernatorpb.HealthCheckReq) (*gubernatorpb.HealthCheckResp, error) {
-	health := g.server.api.GubernatorHealth()
+	health := g.server.cfg.Checks.GubernatorHealth()
 	if health.GetStatus() != "healthy" {
 		return nil, status.Error(codes.Unavailable, health.GetMessage())
 	}

@@ -17,9 +17,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"sluice/authapi"
+	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/grpcapi"
-	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -44,10 +44,9 @@ func newService(t testing.TB, change func(*authapi.Config), changeGRPC ...func(*
 	clock := authtest.NewClock(start)
 	s := &service{t: t, clock: clock, cluster: authtest.NewCluster(), limits: authtest.NewLimits(clock)}
 	s.cluster.Clock = clock
-	cfg := authapi.Config{
-		State: s.cluster, Cluster: s.cluster, Limits: s.limits, Sealer: authtest.NewSealer(), Clock: clock.Now,
-		Version: "1.2.3", NodeID: "node-a", Limit: policy.DefaultLimits(),
-	}
+	cfg, _, _, _ := apitest.NewConfig(func(c *authapi.Config) {
+		c.State, c.Cluster, c.Usage.Table, c.Limits, c.Clock = s.cluster, s.cluster, s.cluster, s.limits, clock.Now
+	})
 	cfg.Limit.Anonymous, cfg.Limit.APIKey = rule(1000), rule(1000)
 	if change != nil {
 		change(&cfg)
@@ -56,7 +55,7 @@ func newService(t testing.TB, change func(*authapi.Config), changeGRPC ...func(*
 	if s.api, err = authapi.New(cfg); err != nil {
 		t.Fatalf("New: %v", err)
 	}
-	g := grpcapi.Config{API: s.api}
+	g := s.api.GRPC(grpcapi.Config{})
 	for _, change := range changeGRPC {
 		change(&g)
 	}

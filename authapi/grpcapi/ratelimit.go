@@ -39,7 +39,7 @@ func (r *rateLimits) ShouldRateLimit(ctx context.Context, req *ratelimitv3.RateL
 		}
 		list = append(list, d)
 	}
-	statuses, over, err := r.server.api.LimitDescriptorsContext(ctx, req.GetDomain(), list)
+	statuses, over, err := r.server.cfg.Checks.LimitDescriptorsContext(ctx, req.GetDomain(), list)
 	if err != nil {
 		return nil, r.server.failure("ShouldRateLimit", err)
 	}
@@ -54,7 +54,7 @@ func (r *rateLimits) ShouldRateLimit(ctx context.Context, req *ratelimitv3.RateL
 		out.Statuses[i] = statusOf(&statuses[i])
 	}
 	if !r.server.cfg.NoHeaders {
-		for _, h := range r.server.api.DescriptorHeaders(statuses) {
+		for _, h := range r.server.cfg.Checks.DescriptorHeaders(statuses) {
 			out.ResponseHeadersToAdd = append(out.ResponseHeadersToAdd, &corev3.HeaderValue{Key: h.Name, Value: h.Value})
 		}
 	}

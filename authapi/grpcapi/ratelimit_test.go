@@ -122,7 +122,7 @@ func TestShouldRateLimit_CountsDown(t *testing.T) {
 	if resp := s.ask(0, descriptor("remote_address", "192.0.2.2")); resp.GetOverallCode() != okCode || resp.GetStatuses()[0].GetLimitRemaining() != 2 {
 		t.Errorf("another value: %v, want a bucket of its own", resp)
 	}
-	if got := s.api.Decisions(); !strings.Contains(fmt.Sprint(got), "{per-address 4 1 0 0}") {
+	if got := s.api.Edge.Live().Decisions(); !strings.Contains(fmt.Sprint(got), "{per-address 4 1 0 0}") {
 		t.Errorf("decisions %v, want 4 admitted and 1 refused by per-address", got)
 	}
 }
@@ -187,7 +187,7 @@ func TestShouldRateLimit_WhichRule(t *testing.T) {
 	if err != nil || resp.GetOverallCode() != okCode || resp.GetStatuses()[0].GetCurrentLimit() != nil || len(resp.GetResponseHeadersToAdd()) != 0 {
 		t.Errorf("a domain without rules: %v, %v", resp, err)
 	}
-	if domain, entries := s.api.UnmatchedDescriptors(); domain != 1 || entries != 4 {
+	if domain, entries := s.api.Checks.UnmatchedDescriptors(); domain != 1 || entries != 4 {
 		t.Errorf("%d of no domain and %d of no entries, want 1 and 4", domain, entries)
 	}
 	if got := s.ask(0, descriptor("path", "/api/x")).GetStatuses()[0].GetCurrentLimit(); got.GetUnit() != ratelimitv3.RateLimitResponse_RateLimit_MINUTE || got.GetUnitMultiplier().GetValue() != 10 {
@@ -245,7 +245,7 @@ func TestShouldRateLimit_Shadow(t *testing.T) {
 	if resp := s.ask(0, trial, descriptor("remote_address", "192.0.2.1")); resp.GetOverallCode() != over || resp.GetStatuses()[0].GetCode() != okCode {
 		t.Errorf("beside one that is over: %v", resp)
 	}
-	if got := s.api.ShadowCounts(); len(got) != 1 || got[0] != (policy.ShadowCount{Policy: "trial", Admitted: 1, Refused: 2}) {
+	if got := s.api.Edge.Live().ShadowCounts(); len(got) != 1 || got[0] != (policy.ShadowCount{Policy: "trial", Admitted: 1, Refused: 2}) {
 		t.Errorf("shadow counts %v, want 1 admitted and 2 refused: what another refused is not the shadow's", got)
 	}
 }

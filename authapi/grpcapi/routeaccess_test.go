@@ -113,7 +113,7 @@ func serveGRPC(t *testing.T, api *authapi.Server) *service {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &service{t: t, server: grpcapi.New(grpcapi.Config{API: api}), conn: dial(t, ln.Addr().String())}
+	s := &service{t: t, server: grpcapi.New(api.GRPC(grpcapi.Config{})), conn: dial(t, ln.Addr().String())}
 	go s.server.Serve(ln)
 	t.Cleanup(func() {
 		s.conn.Close()
@@ -199,7 +199,7 @@ func TestRouteAccess_EveryWayFollowsTheModel(t *testing.T) {
 		if verdict["code"] != cmp.Or(want.code, "valid") {
 			t.Fatalf("%s, keys/verify: got %v, want %+v", what, verdict, want)
 		}
-		kept := fmt.Sprint(verdict, e.Server.RequestLog().Find(requestlog.Filter{}, "", 8), e.Server.Refusals(refusal.Filter{}))
+		kept := fmt.Sprint(verdict, e.Server.Edge.RequestLog().Find(requestlog.Filter{}, "", 8), e.Server.Edge.Refusals().Find(refusal.Filter{}))
 		if strings.Contains(kept, who.credential) {
 			t.Fatalf("%s: got the credential in a verdict, a record or a refusal, want it in none", what)
 		}

@@ -33,7 +33,9 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
-	"sluice/authapi"
+	"sluice/authapi/edge"
+	"sluice/authapi/edge/browser"
+	"sluice/authapi/edge/conn"
 	"sluice/authapi/gubernatorpb"
 	"sluice/authapi/histogram"
 	"sluice/authapi/ratelimit"
@@ -65,7 +67,13 @@ const (
 
 // Config is everything a Server needs.
 type Config struct {
-	API *authapi.Server
+	// These are the parts of the HTTP server, which make every decision. Serves reports whether the node is ready for calls.
+	Acceptor *conn.Acceptor
+	Edge     *edge.Edge
+	Browsers *browser.Rules
+	Checks   *ratelimit.Service
+	Serves   func() bool
+
 	// Token is what callers send as "authorization: Bearer …"; "": callers need a client certificate or an internal address.
 	// The health service serves everybody.
 	Token string
@@ -81,7 +89,6 @@ type Config struct {
 // Server answers gRPC calls. All methods are safe for concurrent use.
 type Server struct {
 	cfg    Config
-	api    *authapi.Server
 	log    *slog.Logger
 	digest [sha256.Size]byte // of the token
 	grpc   *grpc.Server
@@ -99,7 +106,7 @@ func New(cfg Config) *Server {
 	}
 	cfg.MaxStreams, cfg.MaxConns = cmp.Or(cfg.MaxStreams, DefaultMaxStreams), cmp.Or(cfg.MaxConns, DefaultMaxConns)
 	s := &Server{
-		cfg: cfg, api: cfg.API, log: cfg.Logger, digest: sha256.Sum256([]byte(cfg.Token)), health: health.NewServer(), stop: make(chan struct{}),
+		cfg: cfg, log: cfg.Logger, digest: sha256.Sum256([]byte(cfg.Token)), health: health.NewServer(), stop: make(chan struct{}),
 	}
 	options := []grpc.ServerOption{
 		grpc.ForceServerCodecV2(codec{encoding.GetCodecV2("proto")}),
@@ -167,7 +174,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 func (s *Server) watchHealth(served <-chan struct{}) {
 	shown := false
 	for {
-		if ready := s.api.Serves(); ready != shown {
+		if ready := s.cfg.Serves(); ready != shown {
 			shown = ready
 			s.showHealth(ready)
 		}
@@ -275,7 +282,7 @@ func (s *Server) mayCallWithoutToken(ctx context.Context) error {
 	if len(secure.State.VerifiedChains) > 0 {
 		return nil
 	}
-	outside := s.api.CheckInside(caller.Addr, "set grpc.token_file or grpc.client_ca")
+	outside := s.cfg.Acceptor.CheckInside(caller.Addr, "set grpc.token_file or grpc.client_ca")
 	if outside != nil {
 		return status.Error(codes.PermissionDenied, outside.Detail)
 	}

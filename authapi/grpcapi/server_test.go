@@ -263,7 +263,7 @@ func TestServer_TLSWithClientCertificates(t *testing.T) {
 func TestServer_ShutdownFirst(t *testing.T) {
 	t.Parallel()
 	s := newService(t, nil)
-	other := grpcapi.New(grpcapi.Config{API: s.api})
+	other := grpcapi.New(s.api.GRPC(grpcapi.Config{}))
 	for range 2 {
 		if err := other.Shutdown(within(t)); err != nil {
 			t.Errorf("Shutdown: %v", err)

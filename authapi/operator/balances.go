@@ -11,13 +11,13 @@ import (
 
 // Balances carries out the operators' commands about balances. Each method calls that of [prepaid.Service] with the same name.
 type Balances struct {
-	sellers *Sellers
+	service *Service
 	prepaid *prepaid.Service
 }
 
 // NewBalances returns these commands for the cluster of s.
 func NewBalances(s *Service, balances *prepaid.Service) *Balances {
-	return &Balances{NewSellers(s), balances}
+	return &Balances{s, balances}
 }
 
 // readBalance reads a balance that exists. A balance outlives its organization, so that operators can still settle it.
@@ -27,7 +27,7 @@ func readBalance[T any](ctx context.Context, s *Balances, id string, read func(c
 	if err != nil {
 		return result, operatorError(err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.sellers.timeout)
+	ctx, cancel := context.WithTimeout(ctx, s.service.cfg.HandlerTimeout)
 	defer cancel()
 	result, err = read(ctx, b)
 	return result, operatorError(err)
@@ -39,11 +39,11 @@ func onBalance[T any](ctx context.Context, s *Balances, id, note string, run fun
 	if err != nil {
 		return result, operatorError(err)
 	}
-	return inOrganization(ctx, s.sellers, b.Name.Organization, note, func(ctx context.Context, _ *state.Organization) (T, error) { return run(ctx, b) })
+	return inOrganization(ctx, s.service, b.Name.Organization, note, func(ctx context.Context, _ *state.Organization) (T, error) { return run(ctx, b) })
 }
 
 func (s *Balances) caller(by Operator, note string) prepaid.Caller {
-	return prepaid.Caller{Actor: asOperator, Event: s.sellers.caller(by, note).Event}
+	return prepaid.Caller{Actor: asOperator, Event: s.service.caller(by, note).Event}
 }
 
 // List lists balances by id, also those of deleted organizations. query has the parameters in prepaid.ListQuery.
@@ -62,7 +62,7 @@ func (s *Balances) List(ctx context.Context, query func(string) string) (Page[pr
 	if org == "" || s.hasAny(org) {
 		return list(ctx, nil)
 	}
-	return inOrganization(ctx, s.sellers, org, "", list)
+	return inOrganization(ctx, s.service, org, "", list)
 }
 
 // hasAny reports whether an organization has a balance.
@@ -96,12 +96,12 @@ func (s *Balances) Create(ctx context.Context, by Operator, in *prepaid.NewBalan
 	if in.OrganizationID == "" {
 		return prepaid.Balance{}, web.Invalid("organization_id", "is required")
 	}
-	return inOrganization(ctx, s.sellers, in.OrganizationID, note, func(ctx context.Context, _ *state.Organization) (b prepaid.Balance, err error) {
+	return inOrganization(ctx, s.service, in.OrganizationID, note, func(ctx context.Context, _ *state.Organization) (b prepaid.Balance, err error) {
 		name, err := s.prepaid.Name(in)
 		if err != nil {
 			return b, err
 		}
-		if ctx, err = s.sellers.service.withOrganization(ctx, by, in.OrganizationID); err != nil {
+		if ctx, err = s.service.withOrganization(ctx, by, in.OrganizationID); err != nil {
 			return b, err
 		}
 		b, _, err = s.prepaid.Create(ctx, s.caller(by, note), name, &in.Fields)

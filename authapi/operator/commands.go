@@ -48,7 +48,7 @@ type User struct {
 	AffectedKeys *account.StoppedKeys `json:"affected_keys,omitempty"`
 	// KeepSellerKeys is true if the user is disabled, but the user's keys in sellers keep working.
 	KeepSellerKeys bool `json:"keep_seller_keys,omitempty"`
-	// SellerKeys are the keys about which KeepSellerKeys decides. Only [Repairs.FindUserWithKeys] sets it.
+	// SellerKeys are the keys about which KeepSellerKeys decides. Only [Service.FindUserWithKeys] sets it.
 	SellerKeys *account.StoppedKeys `json:"seller_keys,omitempty"`
 	// SeenKeys is set if the user has been disabled, and has seen secrets that still work.
 	SeenKeys *account.SeenKeys `json:"seen_keys,omitempty"`

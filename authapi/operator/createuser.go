@@ -23,13 +23,8 @@ type CreatedUser struct {
 
 // CreateUser creates an account, even if registration is closed. The first identity with its address can claim it. Unless
 // passwords are off, it also gets a one-time password, so the operator never knows the password that the user keeps.
-func (s *Service) CreateUser(ctx context.Context, by Operator, username, email string) (CreatedUser, error) {
-	return NewRepairs(s).CreateUser(ctx, by, username, email, false)
-}
-
-// CreateUser is [Service.CreateUser] for an operator who may vouch for the address.
-func (rs *Repairs) CreateUser(ctx context.Context, by Operator, username, email string, verified bool) (CreatedUser, error) {
-	s := rs.s
+// With verified, the operator vouches for the address.
+func (s *Service) CreateUser(ctx context.Context, by Operator, username, email string, verified bool) (CreatedUser, error) {
 	username, email, wrong := account.CheckNames(username, email)
 	if err := web.InvalidFields(wrong); err != nil {
 		return CreatedUser{}, err

@@ -19,10 +19,10 @@ func TestDefaultOrg_IsNotStoredByRemovals(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, nil)
 	const id = operator.DefaultOrgID
-	if done, err := e.Server.RevokeKeys(t.Context(), apitest.Operator, id, ""); err != nil || done.Revoked != 0 {
+	if done, err := e.Server.Operator.RevokeKeys(t.Context(), apitest.Operator, id, ""); err != nil || done.Revoked != 0 {
 		t.Errorf("revoking all keys: %d revoked, %v; want 0 and no error", done.Revoked, err)
 	}
-	err := e.Server.Sellers().DeleteOwner(t.Context(), apitest.Operator, id, "acme", "")
+	err := e.Server.Operator.DeleteOwner(t.Context(), apitest.Operator, id, "acme", "")
 	if err == nil || !strings.Contains(err.Error(), "no such owner") {
 		t.Errorf("deleting an owner: %v, want no such owner", err)
 	}
@@ -43,28 +43,28 @@ func TestDefaultOrg_TakesAnyFirstChange(t *testing.T) {
 	}
 	for name, change := range map[string]func(*apitest.API) error{
 		"plan": func(e *apitest.API) error {
-			_, err := e.Server.SetPlan(t.Context(), by, id, "pro")
+			_, err := e.Server.Operator.SetPlan(t.Context(), by, id, "pro")
 			return err
 		},
 		"name": func(e *apitest.API) error {
-			_, err := e.Server.Repairs().RenameOrganization(t.Context(), by, id, "Acme", "")
+			_, err := e.Server.Operator.RenameOrganization(t.Context(), by, id, "Acme", "")
 			return err
 		},
 		"member": func(e *apitest.API) error {
-			_, err := e.Server.Repairs().AddMember(t.Context(), by, id, e.Register().Name, "admin", "")
+			_, err := e.Server.Operator.AddMember(t.Context(), by, id, e.Register().Name, "admin", "")
 			return err
 		},
 		"terms": func(e *apitest.API) error {
-			_, err := e.Server.Sellers().SetSeller(t.Context(), by, id, false, "")
+			_, err := e.Server.Operator.SetSeller(t.Context(), by, id, false, "")
 			return err
 		},
 		"owner": func(e *apitest.API) error {
-			_, err := e.Server.Sellers().UpdateOwner(t.Context(), by, id, "acme", &owner.Fields{Plan: json.RawMessage(`"pro"`)}, "")
+			_, err := e.Server.Operator.UpdateOwner(t.Context(), by, id, "acme", &owner.Fields{Plan: json.RawMessage(`"pro"`)}, "")
 			return err
 		},
 		"balance": func(e *apitest.API) error {
 			balance := prepaid.NewBalance{OrganizationID: id, Policy: "credits", Subject: prepaid.Subject{Owner: new("acme")}}
-			_, err := e.Server.Balances().Create(t.Context(), by, &balance, "")
+			_, err := e.Server.Balances.Create(t.Context(), by, &balance, "")
 			return err
 		},
 		"imported key": func(e *apitest.API) error {
@@ -88,7 +88,7 @@ func TestDefaultOrg_TakesAnyFirstChange(t *testing.T) {
 			if stored, err := e.Cluster.Organization(id); stored == nil {
 				t.Errorf("the default organization is not stored: %v", err)
 			}
-			if listed := collect(t, e.Server.ListOrganizations, map[string]string{"search": id}); len(listed) != 1 {
+			if listed := collect(t, e.Server.Operator.ListOrganizations, map[string]string{"search": id}); len(listed) != 1 {
 				t.Errorf("the default organization is listed %d times, want once", len(listed))
 			}
 		})

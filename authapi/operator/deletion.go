@@ -16,8 +16,8 @@ import (
 )
 
 // DeleteOrganization deletes an organization. The leader then erases its data, also if its owner has deleted it before.
-func (rs *Repairs) DeleteOrganization(ctx context.Context, by Operator, id, note string) error {
-	r := repair{rs.s, by, note}
+func (s *Service) DeleteOrganization(ctx context.Context, by Operator, id, note string) error {
+	r := repair{s, by, note}
 	org, err := r.lookUpOrganization(id)
 	if err != nil {
 		return err
@@ -48,8 +48,8 @@ func (r repair) deletion(id string, detail ...string) state.Command {
 // erases their data, and that of the account's organizations that were deleted before. So the user may be a deleted one.
 //
 // It checks all organizations before it changes any. If the cluster fails in between, call it again.
-func (rs *Repairs) DeleteUser(ctx context.Context, by Operator, name, note string) (User, error) {
-	r := repair{rs.s, by, note}
+func (s *Service) DeleteUser(ctx context.Context, by Operator, name, note string) (User, error) {
+	r := repair{s, by, note}
 	user, err := r.lookUpUser(name)
 	if err != nil {
 		return User{}, operatorError(err)

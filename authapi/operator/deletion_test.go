@@ -17,7 +17,7 @@ var olga = operator.Operator{Name: "olga"}
 
 func mustDeleteUser(e *apitest.API, id string) {
 	e.T.Helper()
-	if _, err := e.Server.Repairs().DeleteUser(e.T.Context(), olga, id, ""); err != nil {
+	if _, err := e.Server.Operator.DeleteUser(e.T.Context(), olga, id, ""); err != nil {
 		e.T.Fatal(err)
 	}
 }
@@ -33,7 +33,7 @@ func TestDeleteUser_EndsOnlyThePersonsAccess(t *testing.T) {
 	personal, alone := e.KeyWith(leaver.Token, leaver.Org, nil), e.KeyWith(leaver.Token, e.Team(leaver), nil)
 	companys := e.KeyWith(leaver.Token, company, nil)
 	e.WantKeys("before", 200, personal, alone, companys)
-	was, err := e.Server.FindUser(leaver.ID)
+	was, err := e.Server.Operator.FindUser(leaver.ID)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,12 +64,12 @@ func TestDeleteUser_RevivesNoDisabledKey(t *testing.T) {
 	thief, victim := e.Register(), e.Register()
 	e.Join(thief, victim.Org, state.RoleAdmin)
 	key := e.KeyWith(thief.Token, victim.Org, nil)
-	if _, err := e.Server.SetUserDisabled(t.Context(), olga, thief.ID, true, ""); err != nil {
+	if _, err := e.Server.Operator.SetUserDisabled(t.Context(), olga, thief.ID, true, ""); err != nil {
 		t.Fatal(err)
 	}
 	mustDeleteUser(e, thief.ID)
 	e.WantKeys("after the deletion", 401, key)
-	if _, err := e.Server.SetUserDisabled(t.Context(), olga, thief.ID, false, ""); err != nil {
+	if _, err := e.Server.Operator.SetUserDisabled(t.Context(), olga, thief.ID, false, ""); err != nil {
 		t.Fatal(err)
 	}
 	e.WantKeys("after enabling", 200, key)
@@ -84,7 +84,7 @@ func TestDeleteUser_RefusalChangesNothing(t *testing.T) {
 	refused := func(want string) {
 		t.Helper()
 		before := e.Cluster.Changes()
-		_, err := e.Server.Repairs().DeleteUser(t.Context(), olga, p.ID, "")
+		_, err := e.Server.Operator.DeleteUser(t.Context(), olga, p.ID, "")
 		if problem, _ := web.ProblemOf(err); problem.Status != 409 || !strings.Contains(problem.Detail, want) {
 			t.Errorf("got %v, want a 409 with %q", err, want)
 		}
@@ -92,7 +92,7 @@ func TestDeleteUser_RefusalChangesNothing(t *testing.T) {
 			t.Errorf("%d changes, want none", got)
 		}
 	}
-	if _, err := e.Server.Sellers().SetSeller(t.Context(), olga, team, true, ""); err != nil {
+	if _, err := e.Server.Operator.SetSeller(t.Context(), olga, team, true, ""); err != nil {
 		t.Fatal(err)
 	}
 	refused("sluice org set-seller " + team)
@@ -110,7 +110,7 @@ func TestDeleteUser_WithAThousandOrganizations(t *testing.T) {
 		e.Join(p, id, state.RoleOwner)
 	}
 	mustDeleteUser(e, p.ID)
-	if left, err := e.Server.ListOrganizations(url.Values{"search": {"many"}}.Get); len(left.Data) > 0 || err != nil {
+	if left, err := e.Server.Operator.ListOrganizations(url.Values{"search": {"many"}}.Get); len(left.Data) > 0 || err != nil {
 		t.Errorf("%d organizations are left, %v; want none", len(left.Data), err)
 	}
 }
@@ -141,7 +141,7 @@ func TestDeleteUser_FreesTheLargestAccount(t *testing.T) {
 func checkLargestIsFreed(t *testing.T, deletesAccount bool) {
 	e := apitest.StartAccounts(t, nil)
 	largest := func() []operator.Organization {
-		page, err := e.Server.ListOrganizations(url.Values{"largest": {"true"}}.Get)
+		page, err := e.Server.Operator.ListOrganizations(url.Values{"largest": {"true"}}.Get)
 		if err != nil || len(page.Data) == 0 {
 			t.Fatalf("got %+v, %v; want a list", page, err)
 		}
@@ -165,7 +165,7 @@ func checkLargestIsFreed(t *testing.T, deletesAccount bool) {
 	}
 
 	mustDeleteUser(e, stranger.ID)
-	if err := e.Server.Maintain(t.Context()); err != nil {
+	if err := e.Server.Operator.Maintain(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if list := largest(); len(list) != 1 || *list[0].Storage != honests {
@@ -184,7 +184,7 @@ func TestDeleteUser_NamesTheOrganizationsThatStay(t *testing.T) {
 	key := apitest.SecretOf(e.CreateKey(stranger.Token, stranger.Org, "organizations:manage"))
 	made := e.Send("POST", "/api/v1/organizations", key, apitest.Object{"name": "unwanted", "owner_id": victim.ID})
 	e.Want(made, 201, "")
-	deleted, err := e.Server.Repairs().DeleteUser(t.Context(), olga, stranger.ID, "")
+	deleted, err := e.Server.Operator.DeleteUser(t.Context(), olga, stranger.ID, "")
 	if want := made.Object(t)["id"]; err != nil || strings.Join(deleted.Remaining, " ") != want {
 		t.Errorf("got %q and %v, want %s", deleted.Remaining, err, want)
 	}

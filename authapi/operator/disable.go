@@ -13,22 +13,22 @@ import (
 // customers' keys. [state.User.KeepSellerKeys] tells the two apart.
 
 // SetUserDisabled disables or enables a user. Disabling ends the user's sessions and suspends the user's keys. note goes into
-// the audit log and may be "". It returns a 409 for disabling a user whose keys in sellers are kept: see [Repairs.DisableUser].
+// the audit log and may be "". It returns a 409 for disabling a user whose keys in sellers are kept: see [Service.DisableUser].
 func (s *Service) SetUserDisabled(ctx context.Context, by Operator, name string, disabled bool, note string) (User, error) {
 	return repair{s, by, note}.setUserDisabled(ctx, name, disabled, nil)
 }
 
 // DisableUser disables a user. If keepSellerKeys is true, the user's keys in sellers keep working, with their descendants. nil means
 // false, except that it never changes the choice for a user who is already disabled.
-func (rs *Repairs) DisableUser(ctx context.Context, by Operator, name string, keepSellerKeys *bool, note string) (User, error) {
-	return repair{rs.s, by, note}.setUserDisabled(ctx, name, true, keepSellerKeys)
+func (s *Service) DisableUser(ctx context.Context, by Operator, name string, keepSellerKeys *bool, note string) (User, error) {
+	return repair{s, by, note}.setUserDisabled(ctx, name, true, keepSellerKeys)
 }
 
 // FindUserWithKeys is [Service.FindUser] with [User.SellerKeys].
-func (rs *Repairs) FindUserWithKeys(name string) (User, error) {
-	user, err := rs.s.FindUser(name)
+func (s *Service) FindUserWithKeys(name string) (User, error) {
+	user, err := s.FindUser(name)
 	if err == nil {
-		user.SellerKeys = rs.s.accounts.SellerKeysOf(user.ID, rs.s.clock())
+		user.SellerKeys = s.accounts.SellerKeysOf(user.ID, s.clock())
 	}
 	return user, err
 }

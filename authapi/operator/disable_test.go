@@ -13,14 +13,14 @@ import (
 
 func setSeller(e *apitest.API, org string, seller bool) {
 	e.T.Helper()
-	if _, err := e.Server.Sellers().SetSeller(e.T.Context(), apitest.Operator, org, seller, ""); err != nil {
+	if _, err := e.Server.Operator.SetSeller(e.T.Context(), apitest.Operator, org, seller, ""); err != nil {
 		e.T.Fatal(err)
 	}
 }
 
 func disable(e *apitest.API, p apitest.Person, keepSellerKeys bool) operator.User {
 	e.T.Helper()
-	user, err := e.Server.Repairs().DisableUser(e.T.Context(), apitest.Operator, p.ID, &keepSellerKeys, "")
+	user, err := e.Server.Operator.DisableUser(e.T.Context(), apitest.Operator, p.ID, &keepSellerKeys, "")
 	if err != nil {
 		e.T.Fatal(err)
 	}
@@ -47,7 +47,7 @@ func TestDisableUser_KeysFollowTheChoiceAndTheSellerAtOnce(t *testing.T) {
 			setSeller(e, shop, seller)
 		case 1:
 			disabled, keep = false, false
-			if _, err := e.Server.SetUserDisabled(t.Context(), apitest.Operator, p.ID, false, ""); err != nil {
+			if _, err := e.Server.Operator.SetUserDisabled(t.Context(), apitest.Operator, p.ID, false, ""); err != nil {
 				t.Fatal(err)
 			}
 		default:
@@ -58,7 +58,7 @@ func TestDisableUser_KeysFollowTheChoiceAndTheSellerAtOnce(t *testing.T) {
 		e.WantKeys("the shop's keys", status[works], backend, child)
 		e.WantKeys("the personal key", status[!disabled], personal)
 		apitest.WantFields(t, e.Send("GET", apitest.PathOf(child), boss.Token, nil).Object(t), object{"enabled": works})
-		if user, err := e.Server.FindUser(p.ID); err != nil || user.KeepSellerKeys != keep {
+		if user, err := e.Server.Operator.FindUser(p.ID); err != nil || user.KeepSellerKeys != keep {
 			t.Fatalf("got %+v, %v; want keep_seller_keys %v", user, err, keep)
 		}
 	}
@@ -114,11 +114,11 @@ func TestImport_KeepsTheChoiceAboutSellerKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	other := apitest.StartAccounts(t, nil)
-	if report, err := other.Server.Import(t.Context(), &export, 1, false); err != nil || report.Failed != 0 {
+	if report, err := other.Server.Operator.Importer(operator.Operator{}).Import(t.Context(), &export, 1, false); err != nil || report.Failed != 0 {
 		t.Fatalf("the import of an export: %+v, %v", report, err)
 	}
 	for _, name := range []string{"grace", "linus"} {
-		if user, err := other.Server.FindUser(name); err != nil || !user.KeepSellerKeys {
+		if user, err := other.Server.Operator.FindUser(name); err != nil || !user.KeepSellerKeys {
 			t.Errorf("got %+v, %v; want keep_seller_keys", user, err)
 		}
 	}

@@ -10,8 +10,8 @@ import (
 )
 
 // SetEmail corrects a user's address. The previous address becomes free, and its codes stop working. The new one is not verified.
-func (rs *Repairs) SetEmail(ctx context.Context, by Operator, name, address string) (User, error) {
-	r := repair{Service: rs.s, by: by}
+func (s *Service) SetEmail(ctx context.Context, by Operator, name, address string) (User, error) {
+	r := repair{Service: s, by: by}
 	user, email, err := r.userAndAddress(name, address)
 	if err != nil {
 		return User{}, err
@@ -35,8 +35,8 @@ func (rs *Repairs) SetEmail(ctx context.Context, by Operator, name, address stri
 }
 
 // SetVerifiedEmail is SetEmail for an address that the operator vouches for. It may be the user's present address.
-func (rs *Repairs) SetVerifiedEmail(ctx context.Context, by Operator, name, address string) (User, error) {
-	r := repair{Service: rs.s, by: by}
+func (s *Service) SetVerifiedEmail(ctx context.Context, by Operator, name, address string) (User, error) {
+	r := repair{Service: s, by: by}
 	user, email, err := r.userAndAddress(name, address)
 	if err != nil {
 		return User{}, err

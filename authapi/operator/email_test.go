@@ -13,7 +13,7 @@ import (
 
 func wantVerified(e *apitest.API, name string, want bool) {
 	e.T.Helper()
-	if user, err := e.Server.FindUser(name); err != nil || user.EmailVerified != want {
+	if user, err := e.Server.Operator.FindUser(name); err != nil || user.EmailVerified != want {
 		e.T.Errorf("%s is %+v (%v), want verified = %t", name, user, err, want)
 	}
 }
@@ -41,7 +41,7 @@ func TestImport_VerifiesOnlyTheAccountsThatItCreates(t *testing.T) {
 		t.Fatal(err)
 	}
 	other := apitest.StartAccounts(t, nil)
-	if report, err := other.Server.Import(t.Context(), &export, 1, false); err != nil || report.Failed != 0 {
+	if report, err := other.Server.Operator.Importer(operator.Operator{}).Import(t.Context(), &export, 1, false); err != nil || report.Failed != 0 {
 		t.Fatalf("the import of an export: %+v, %v", report, err)
 	}
 	wantVerified(other, "ada", true)
@@ -52,7 +52,7 @@ func TestImport_VerifiesOnlyTheAccountsThatItCreates(t *testing.T) {
 func TestOperators_GiveNothingToALockedAccount(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, func(c *authapi.Config) { c.Auth.RequireVerifiedEmail = true })
-	p, repairs := e.Register(), e.Server.Repairs()
+	p, repairs := e.Register(), e.Server.Operator
 	for _, verified := range []bool{false, true} {
 		if _, err := repairs.AddMember(t.Context(), apitest.Operator, operator.DefaultOrgID, p.Email, state.RoleAdmin, ""); (err == nil) != verified {
 			t.Errorf("verified = %t: adding a member gives %v", verified, err)

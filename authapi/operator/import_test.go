@@ -231,7 +231,7 @@ func TestImport_CutOff(t *testing.T) {
 			for i := range lines {
 				fmt.Fprintf(&text, `{"type":"user","username":"user%d","email":"user%d@example.com"}`+"\n", i, i)
 			}
-			report, err := e.Server.Import(ctx, strings.NewReader(text.String()), 1, false)
+			report, err := e.Server.Operator.Importer(operator.Operator{}).Import(ctx, strings.NewReader(text.String()), 1, false)
 			users, listErr := e.Cluster.Users("", 2*lines)
 			if err == nil || listErr != nil || report.Users != len(users) || report.Users == 0 {
 				t.Errorf("the report says %d and there are %d, %v, %v", report.Users, len(users), err, listErr)
@@ -261,7 +261,7 @@ func TestKeyFields_ExportAndImport(t *testing.T) {
 	}
 	lines := strings.Split(strings.TrimSpace(out.String()), "\n")
 	other := apitest.StartAccounts(t, nil)
-	if _, err := other.Server.Import(t.Context(), &out, 1, false); err != nil {
+	if _, err := other.Server.Operator.Importer(operator.Operator{}).Import(t.Context(), &out, 1, false); err != nil {
 		t.Fatal(err)
 	}
 	if org, err := other.Cluster.Organization(p.Org); org == nil || apitest.Encode(org.Metadata) != `{"crm":"7"}` {

@@ -23,7 +23,7 @@ func backupLines(t *testing.T, rows ...state.BackupRow) string {
 // wantRefusal imports one line, and wants it refused with a detail.
 func wantRefusal(e *apitest.API, line, detail string) {
 	e.T.Helper()
-	report, err := e.Server.Import(e.T.Context(), strings.NewReader(line), 1, false)
+	report, err := e.Server.Operator.Importer(operator.Operator{}).Import(e.T.Context(), strings.NewReader(line), 1, false)
 	if err != nil || len(report.Errors) != 1 || !strings.Contains(report.Errors[0].Detail, detail) {
 		e.T.Errorf("the import says %+v, %v; want one refusal with %q", report, err, detail)
 	}
@@ -77,7 +77,7 @@ func TestImportBackup_RefusesLines(t *testing.T) {
 
 	// The largest metadata makes a backup's line longer than any other may be.
 	large := backupLines(t, state.BackupRow{Owner: &state.Owner{OrganizationID: "org_1", ID: "acme", Metadata: state.Metadata(strings.Repeat("x", 27<<10))}})
-	report, err := e.Server.Import(t.Context(), strings.NewReader(large), 1, false)
+	report, err := e.Server.Operator.Importer(operator.Operator{}).Import(t.Context(), strings.NewReader(large), 1, false)
 	if err != nil || len(report.Errors) != 1 || report.Errors[0].Code != state.CodeNotFound {
 		t.Errorf("the import says %+v, %v; want only that the organization is not found", report, err)
 	}

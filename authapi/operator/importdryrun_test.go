@@ -72,7 +72,7 @@ func TestImport_DryRunRemembersEarlierPieces(t *testing.T) {
 	e := apitest.StartAccounts(t, nil)
 	text := apitest.Encode(userLine("grace", "g@example.com")) + strings.Repeat("\n", operator.ImportPiece) +
 		apitest.Encode(userLine("hopper", "g@example.com")) + "\n" + apitest.Encode(keyLine("one", "owner", "grace"))
-	report, err := e.Server.Import(t.Context(), strings.NewReader(text), 1, true)
+	report, err := e.Server.Operator.Importer(operator.Operator{}).Import(t.Context(), strings.NewReader(text), 1, true)
 	if err != nil || report.Users != 1 || report.Keys != 1 || report.Failed != 1 || report.Errors[0].Code != "email_taken" {
 		t.Errorf("%+v, %v", report, err)
 	}

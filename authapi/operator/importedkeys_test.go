@@ -16,6 +16,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/authapi/operator"
 	"sluice/authapi/policy/route"
 	"sluice/raftfsm/state"
 )
@@ -58,7 +59,7 @@ func keyPaths(e *apitest.API, caller string) map[string]func(key string) bool {
 		"keys/verify":   func(key string) bool { return e.VerifyKey(caller, object{"credential": key})["valid"] == true },
 		"introspection": func(key string) bool { return e.Introspect(caller, key).Object(e.T)["active"] == true },
 		"operator": func(key string) bool {
-			report, err := e.Server.CheckCredential(key)
+			report, err := e.Server.Edge.CheckCredential(key)
 			if err != nil {
 				e.T.Error(err)
 			}
@@ -107,7 +108,7 @@ func TestImportedKey_AllPathsAgree(t *testing.T) {
 				}
 				want("before the import", false, first)
 				line := object{"type": "api_key", "name": "k", "owner": p.Name, "sha256": hex.EncodeToString(importedKey("", key).Hash), "scopes": []string{"*"}}
-				if report, err := e.Server.Import(t.Context(), strings.NewReader(apitest.Encode(line)), 1, false); err != nil || report.Keys != 1 {
+				if report, err := e.Server.Operator.Importer(operator.Operator{}).Import(t.Context(), strings.NewReader(apitest.Encode(line)), 1, false); err != nil || report.Keys != 1 {
 					t.Fatalf("import: %+v, %v", report, err)
 				}
 				asked := issuer.Introspections.Load()
@@ -116,7 +117,7 @@ func TestImportedKey_AllPathsAgree(t *testing.T) {
 					continue
 				}
 				want("warm", true, names...)
-				if subject, err := e.Server.Subject(key); err != nil || subject.OrganizationID != p.Org {
+				if subject, err := e.Server.Operator.Subject(key); err != nil || subject.OrganizationID != p.Org {
 					t.Errorf("%s, %s: subject %+v, %v", setup, form, subject, err)
 				}
 				if i == 0 {
@@ -188,7 +189,7 @@ func TestImport_RefusesTheHashOfNothing(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, nil)
 	line := object{"type": "api_key", "name": "k", "owner": e.Register().Name, "sha256": hex.EncodeToString(importedKey("", "").Hash), "scopes": []string{"*"}}
-	if report, err := e.Server.Import(t.Context(), strings.NewReader(apitest.Encode(line)), 1, true); err != nil || report.Failed != 1 {
+	if report, err := e.Server.Operator.Importer(operator.Operator{}).Import(t.Context(), strings.NewReader(apitest.Encode(line)), 1, true); err != nil || report.Failed != 1 {
 		t.Errorf("%+v, %v", report, err)
 	}
 }

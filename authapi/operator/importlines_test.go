@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"sluice/authapi/apitest"
+	"sluice/authapi/operator"
 )
 
 // What is wrong with one line is told in the words of whoever wrote it.
@@ -35,7 +36,7 @@ func TestDecodeLine(t *testing.T) {
 		{`{"rate_limit":{"limit":1000.0,"window_seconds":6e1}}`, decoded}, {`{"rate_limit":{"limit":1000.5}}`, "rate_limit.limit: must be a whole number"},
 		{"{\"username\":\"M\xfcller\"}", "not UTF-8"}, {"{\"username\":\"a\x00\"}", "NUL"},
 	} {
-		report, err := e.Server.Import(t.Context(), strings.NewReader(test.line), 2, true) // line 1 would be checked as a whole file
+		report, err := e.Server.Operator.Importer(operator.Operator{}).Import(t.Context(), strings.NewReader(test.line), 2, true) // line 1 would be checked as a whole file
 		if err != nil || len(report.Errors) != 1 {
 			t.Fatalf("%s: got %+v, %v; want one refusal", test.line, report, err)
 		}

@@ -56,7 +56,7 @@ func TestImport_GivesAStrangerNoKey(t *testing.T) {
 				{lines, "0 users, 0 keys, 2 exist, 0 updated, 1 failed"},
 			} {
 				if i == unlockAt {
-					if _, err := e.Server.Repairs().SetVerifiedEmail(t.Context(), apitest.Operator, p.ID, "eve@example.com"); err != nil {
+					if _, err := e.Server.Operator.SetVerifiedEmail(t.Context(), apitest.Operator, p.ID, "eve@example.com"); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -76,7 +76,7 @@ func TestImport_AStrangerRegistersMeanwhile(t *testing.T) {
 		e.Cluster.BeforeNext(state.TypeImportAccounts, func() {
 			e.Send("POST", "/api/v1/auth/register", "", apitest.Object{"email": "rosa@example.com", "password": apitest.GoodPassword})
 		})
-		report, err := e.Server.Import(t.Context(), strings.NewReader(apitest.Encode(line)), 1, false)
+		report, err := e.Server.Operator.Importer(operator.Operator{}).Import(t.Context(), strings.NewReader(apitest.Encode(line)), 1, false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -92,7 +92,7 @@ func TestImport_ABackupTakesTheAddressFromALockedAccount(t *testing.T) {
 	if err := operator.WriteBackupLines(&lines, []state.BackupRow{{User: &user, Organization: &state.Organization{ID: "org_1", Personal: true}}}); err != nil {
 		t.Fatal(err)
 	}
-	report, err := e.Server.Import(t.Context(), &lines, 1, false)
+	report, err := e.Server.Operator.Importer(operator.Operator{}).Import(t.Context(), &lines, 1, false)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,7 +17,7 @@ func importText(e *apitest.API, lines ...string) operator.ImportReport {
 	var reports [2]operator.ImportReport
 	for i, dryRun := range []bool{true, false} {
 		var err error
-		if reports[i], err = e.Server.Import(e.T.Context(), strings.NewReader(strings.Join(lines, "\n")), 1, dryRun); err != nil {
+		if reports[i], err = e.Server.Operator.Importer(operator.Operator{}).Import(e.T.Context(), strings.NewReader(strings.Join(lines, "\n")), 1, dryRun); err != nil {
 			e.T.Fatal(err)
 		}
 	}

@@ -30,9 +30,9 @@ func TestOperator_RevokesAKeyThatIsRotatedMeanwhile(t *testing.T) {
 				})
 				var err error
 				if all {
-					_, err = e.Server.RevokeKeys(t.Context(), apitest.Operator, p.Org, "")
+					_, err = e.Server.Operator.RevokeKeys(t.Context(), apitest.Operator, p.Org, "")
 				} else {
-					_, err = e.Server.RevokeKey(t.Context(), apitest.Operator, id, "")
+					_, err = e.Server.Operator.RevokeKey(t.Context(), apitest.Operator, id, "")
 				}
 				e.Cluster.SetOnPropose(nil)
 				if key, _ := e.Cluster.Key(id); err != nil || key.RevokedAt == 0 {
@@ -48,7 +48,7 @@ func TestOperator_RevokesAKeyOfADeletedOrganization(t *testing.T) {
 	e := apitest.StartAccounts(t, nil)
 	id := ""
 	e.PutKey(func(k *state.APIKey) { id, k.OrganizationID = k.ID, "org_gone" }, "events:read")
-	if key, err := e.Server.RevokeKey(t.Context(), apitest.Operator, id, ""); err != nil || key.RevokedAt == nil {
+	if key, err := e.Server.Operator.RevokeKey(t.Context(), apitest.Operator, id, ""); err != nil || key.RevokedAt == nil {
 		t.Errorf("%+v, %v", key, err)
 	}
 }

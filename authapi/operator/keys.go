@@ -30,7 +30,7 @@ type Key struct {
 type RevokedKeys struct {
 	OrganizationID string `json:"organization_id"`
 	Revoked        int    `json:"revoked"`
-	// UndoSince is the start of the run, with which [Repairs.ReinstateKeys] finds these keys; "" if none can be reinstated.
+	// UndoSince is the start of the run, with which [Service.ReinstateKeys] finds these keys; "" if none can be reinstated.
 	UndoSince string `json:"undo_since,omitempty"`
 }
 

@@ -61,19 +61,19 @@ func TestOperator_RevokesKeys(t *testing.T) {
 	kept := []string{e.CreateKey(p.Token, p.Org, "*")["key"].(string), e.CreateKey(p.Token, p.Org, "*")["key"].(string)}
 	e.Clock.Advance(2 * time.Minute)
 
-	keys := collect(t, e.Server.ListKeys, nil)
-	if len(keys) != 6 || len(collect(t, e.Server.ListKeys, map[string]string{"organization_id": q.Org})) != 1 {
+	keys := collect(t, e.Server.Operator.ListKeys, nil)
+	if len(keys) != 6 || len(collect(t, e.Server.Operator.ListKeys, map[string]string{"organization_id": q.Org})) != 1 {
 		t.Errorf("%d keys are listed", len(keys))
 	}
-	_, err := e.Server.ListKeys(func(name string) string { return map[string]string{"organization_id": "org_none"}[name] })
+	_, err := e.Server.Operator.ListKeys(func(name string) string { return map[string]string{"organization_id": "org_none"}[name] })
 	wantCode(t, err, "not_found")
 
 	sum := sha256.Sum256([]byte(maker["key"].(string)))
-	found, err := e.Server.FindKey(hex.EncodeToString(sum[:]))
+	found, err := e.Server.Operator.FindKey(hex.EncodeToString(sum[:]))
 	if err != nil || found.ID != maker["id"] || found.UsageCount == 0 && found.Key != "" {
 		t.Errorf("by its SHA-256: %+v, %v", found, err)
 	}
-	revoked, err := e.Server.RevokeKey(t.Context(), apitest.Operator, found.ID, "leaked")
+	revoked, err := e.Server.Operator.RevokeKey(t.Context(), apitest.Operator, found.ID, "leaked")
 	if err != nil || revoked.RevokedAt == nil {
 		t.Fatalf("revoke: %+v, %v", revoked, err)
 	}
@@ -83,17 +83,17 @@ func TestOperator_RevokesKeys(t *testing.T) {
 	if event := e.EveryEvent(map[string]string{"event": "api_key.revoked"}).Data[0]; event.Actor.Type != "operator" || event.Detail["note"] != "leaked" {
 		t.Errorf("event %v", event)
 	}
-	if _, err := e.Server.RevokeKey(t.Context(), apitest.Operator, expiring["id"].(string), ""); err != nil {
+	if _, err := e.Server.Operator.RevokeKey(t.Context(), apitest.Operator, expiring["id"].(string), ""); err != nil {
 		t.Errorf("a key that has expired: %v", err)
 	}
 	for name, code := range map[string]string{found.ID: "conflict", "key_none": "not_found", "x/y": "not_found"} {
-		_, err := e.Server.RevokeKey(t.Context(), apitest.Operator, name, "")
+		_, err := e.Server.Operator.RevokeKey(t.Context(), apitest.Operator, name, "")
 		wantCode(t, err, code)
 	}
-	_, err = e.Server.RevokeKey(t.Context(), apitest.Operator, found.ID, strings.Repeat("x", 501))
+	_, err = e.Server.Operator.RevokeKey(t.Context(), apitest.Operator, found.ID, strings.Repeat("x", 501))
 	wantCode(t, err, "invalid_input")
 
-	done, err := e.Server.RevokeKeys(t.Context(), apitest.Operator, p.Org, "")
+	done, err := e.Server.Operator.RevokeKeys(t.Context(), apitest.Operator, p.Org, "")
 	if err != nil || done.Revoked != 2 {
 		t.Errorf("all keys: %+v, %v", done, err)
 	}
@@ -109,7 +109,7 @@ func TestOperator_ListsAndEndsSessions(t *testing.T) {
 	for range 5 {
 		all = append(all, e.Register())
 	}
-	users, organizations := collect(t, e.Server.ListUsers, nil), collect(t, e.Server.ListOrganizations, nil)
+	users, organizations := collect(t, e.Server.Operator.ListUsers, nil), collect(t, e.Server.Operator.ListOrganizations, nil)
 	if len(users) != 5 || len(organizations) != 6 {
 		t.Fatalf("%d users and %d organizations are listed, want 5, and theirs after default", len(users), len(organizations))
 	}
@@ -120,11 +120,11 @@ func TestOperator_ListsAndEndsSessions(t *testing.T) {
 	}
 	p := all[0]
 	second := e.Login(p)["token"].(string)
-	page, err := e.Server.ListSessions(p.Name)
+	page, err := e.Server.Operator.ListSessions(p.Name)
 	if err != nil || len(page.Data) != 2 || page.Data[0].ID != p.Session {
 		t.Fatalf("sessions %+v, %v", page, err)
 	}
-	if err := e.Server.EndSession(t.Context(), apitest.Operator, p.Session, "lost phone"); err != nil {
+	if err := e.Server.Operator.EndSession(t.Context(), apitest.Operator, p.Session, "lost phone"); err != nil {
 		t.Fatal(err)
 	}
 	e.Want(e.Send("GET", "/api/v1/auth/me", p.Token, nil), 401, "")
@@ -132,7 +132,7 @@ func TestOperator_ListsAndEndsSessions(t *testing.T) {
 	if event := e.Events(second, "?event=session.ended")[0]; event["actor"].(object)["type"] != "operator" || event["subject"].(object)["id"] != p.Session {
 		t.Errorf("event %v", event)
 	}
-	wantCode(t, e.Server.EndSession(t.Context(), apitest.Operator, p.Session, ""), "not_found")
+	wantCode(t, e.Server.Operator.EndSession(t.Context(), apitest.Operator, p.Session, ""), "not_found")
 }
 
 func TestOperator_SearchesKeys(t *testing.T) {
@@ -142,7 +142,7 @@ func TestOperator_SearchesKeys(t *testing.T) {
 	e.CreateKey(p.Token, p.Org, "*")
 	key := e.CreateKey(p.Token, p.Org, "*")
 	query := map[string]string{"search": key["prefix"].(string)}
-	if page, err := e.Server.ListKeys(func(name string) string { return query[name] }); err != nil || len(page.Data) != 1 || page.Data[0].ID != key["id"] {
+	if page, err := e.Server.Operator.ListKeys(func(name string) string { return query[name] }); err != nil || len(page.Data) != 1 || page.Data[0].ID != key["id"] {
 		t.Errorf("found %+v, %v", page, err)
 	}
 }
@@ -156,24 +156,24 @@ func TestOperator_KeysShowTheStateThatARequestMeets(t *testing.T) {
 	want := map[string]string{idOf(stays, nil): "null", suspended: `"owner"`, idOf(disabled, nil): `"user"`}
 	e.Want(e.Send("PATCH", "/api/v1/organizations/"+stays.Org+"/owners/acme", stays.Token, object{"enabled": false}), 200, "")
 	e.Want(e.Send("DELETE", "/api/v1/auth/me", deleted.Token, object{"password": apitest.GoodPassword}), 204, "")
-	if _, err := e.Server.SetUserDisabled(t.Context(), apitest.Operator, disabled.ID, true, ""); err != nil {
+	if _, err := e.Server.Operator.SetUserDisabled(t.Context(), apitest.Operator, disabled.ID, true, ""); err != nil {
 		t.Fatal(err)
 	}
 
 	got := map[string]string{}
-	for _, key := range collect(t, e.Server.ListKeys, nil) {
+	for _, key := range collect(t, e.Server.Operator.ListKeys, nil) {
 		got[key.ID] = apitest.Encode(key.DisabledBy)
 	}
 	if !maps.Equal(got, want) {
 		t.Errorf("the keys are disabled by %v, want %v", got, want)
 	}
-	if enabled := collect(t, e.Server.ListKeys, map[string]string{"enabled": "true"}); len(enabled) != 1 {
+	if enabled := collect(t, e.Server.Operator.ListKeys, map[string]string{"enabled": "true"}); len(enabled) != 1 {
 		t.Errorf("%d keys are listed as enabled, want 1", len(enabled))
 	}
-	if key, err := e.Server.FindKey(gone); err != nil || key.RevokedAt == nil {
+	if key, err := e.Server.Operator.FindKey(gone); err != nil || key.RevokedAt == nil {
 		t.Errorf("the key of a deleted organization is not shown as revoked: %+v, %v", key, err)
 	}
-	users, organizations := collect(t, e.Server.ListUsers, nil), collect(t, e.Server.ListOrganizations, nil)
+	users, organizations := collect(t, e.Server.Operator.ListUsers, nil), collect(t, e.Server.Operator.ListOrganizations, nil)
 	if len(users) != 2 || len(organizations) != 3 {
 		t.Errorf("%d users and %d organizations are listed, want 2, and theirs with default", len(users), len(organizations))
 	}

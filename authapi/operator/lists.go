@@ -34,7 +34,7 @@ type Organization struct {
 	DisabledAt *string        `json:"disabled_at"`
 	// Overrides is nil if there are none, and includes expired ones. It is a pointer, so that an Organization stays comparable.
 	Overrides *[]owner.Override `json:"overrides"`
-	// Storage is nil for a seller, and in the answers of [Sellers].
+	// Storage is nil for a seller, and in the answers of the commands about sellers.
 	Storage *Storage `json:"storage,omitempty"`
 }
 

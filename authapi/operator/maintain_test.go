@@ -23,7 +23,7 @@ func TestMaintain_WithAWrongClock(t *testing.T) {
 	p := e.Register()
 	maintain := func() {
 		t.Helper()
-		if err := e.Server.Maintain(t.Context()); err != nil {
+		if err := e.Server.Operator.Maintain(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -35,7 +35,7 @@ func TestMaintain_WithAWrongClock(t *testing.T) {
 		t.Errorf("maintenance by a wrong clock made %d log entries, %d of them prunes", e.Cluster.Index()-before, len(e.Cluster.Prunes())-prunes)
 	}
 	// An operator rotates just then.
-	if _, err := e.Server.RotateSigningKey(t.Context(), operator.Operator{}); err != nil {
+	if _, err := e.Server.Operator.RotateSigningKey(t.Context(), operator.Operator{}); err != nil {
 		t.Fatal(err)
 	}
 	e.Clock.Advance(-100 * 24 * time.Hour)
@@ -48,7 +48,7 @@ func TestMaintain_WithAWrongClock(t *testing.T) {
 		t.Errorf("a key that signs in 100 days was not replaced: %+v", keys)
 	}
 	// Nor does it stand in an operator's way.
-	if _, err := e.Server.RotateSigningKey(t.Context(), operator.Operator{}); err != nil {
+	if _, err := e.Server.Operator.RotateSigningKey(t.Context(), operator.Operator{}); err != nil {
 		t.Errorf("RotateSigningKey: %v", err)
 	}
 	e.Login(p)
@@ -70,7 +70,7 @@ func TestMaintain_NewDefaultAlgorithm(t *testing.T) {
 	p := e.Register()
 	algorithms := func() (list []string) {
 		t.Helper()
-		if err := e.Server.Maintain(t.Context()); err != nil {
+		if err := e.Server.Operator.Maintain(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		keys, _ := e.Cluster.SigningKeys()
@@ -81,7 +81,7 @@ func TestMaintain_NewDefaultAlgorithm(t *testing.T) {
 	}
 	rotate := func() {
 		t.Helper()
-		if _, err := e.Server.RotateSigningKey(t.Context(), operator.Operator{}); err != nil {
+		if _, err := e.Server.Operator.RotateSigningKey(t.Context(), operator.Operator{}); err != nil {
 			t.Fatal(err)
 		}
 		e.Clock.Advance(operator.KeyLead)

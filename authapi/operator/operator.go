@@ -1,7 +1,10 @@
 // Package operator implements the admin commands for accounts and the leader's maintenance, outside the public API.
 //
 // Start with commands.go for single changes, [Service.Import] for accounts from other systems, and [Service.Maintain] for the
-// leader's maintenance. authapi.Server embeds [Service], so each exported method of Service is part of that package's API too.
+// leader's maintenance.
+//
+// Repairs (repairs.go) let operators do in any organization what its members can do. They propose the members' own commands with the
+// operator as their actor, so the same rules decide. A user is named by id, user name or e-mail address. A note goes into the audit log.
 //
 // Nothing here checks permissions: the admin listener does that before it calls. Commands that take an [Operator] name it in
 // the audit log. An error of type *web.Problem can be shown to the operator; other errors are for the log, unless a method

@@ -38,7 +38,7 @@ func TestOperator_DisablesAndEnables(t *testing.T) {
 			t.Fatalf("before: status %d", got)
 		}
 	}
-	u, err := e.Server.SetUserDisabled(t.Context(), apitest.Operator, p.Name, true, "left the company")
+	u, err := e.Server.Operator.SetUserDisabled(t.Context(), apitest.Operator, p.Name, true, "left the company")
 	if err != nil || u.ID != p.ID || u.DisabledAt == nil || len(u.Organizations) != 2 {
 		t.Fatalf("disable: %+v, %v", u, err)
 	}
@@ -56,10 +56,10 @@ func TestOperator_DisablesAndEnables(t *testing.T) {
 	e.Want(e.Send("POST", "/api/v1/organizations/"+owner.Org+"/members", owner.Token, object{"username": p.Name, "role": "viewer"}), 404, "not_found")
 
 	// Again changes nothing, by whatever name.
-	if _, err := e.Server.SetUserDisabled(t.Context(), apitest.Operator, p.Email, true, ""); err != nil {
+	if _, err := e.Server.Operator.SetUserDisabled(t.Context(), apitest.Operator, p.Email, true, ""); err != nil {
 		t.Error(err)
 	}
-	if _, err := e.Server.SetUserDisabled(t.Context(), apitest.Operator, p.ID, false, ""); err != nil {
+	if _, err := e.Server.Operator.SetUserDisabled(t.Context(), apitest.Operator, p.ID, false, ""); err != nil {
 		t.Fatal(err)
 	}
 	// Keys live again, sessions do not.
@@ -75,11 +75,11 @@ func TestOperator_DisablesAndEnables(t *testing.T) {
 		t.Errorf("event = %v", ev)
 	}
 	for _, name := range []string{"nobody", "usr_none", "", "a@b", "no such name"} {
-		if _, err := e.Server.SetUserDisabled(t.Context(), apitest.Operator, name, true, ""); problemCode(err) != "not_found" {
+		if _, err := e.Server.Operator.SetUserDisabled(t.Context(), apitest.Operator, name, true, ""); problemCode(err) != "not_found" {
 			t.Errorf("%q: %v", name, err)
 		}
 	}
-	if _, err := e.Server.SetUserDisabled(t.Context(), apitest.Operator, p.Name, true, strings.Repeat("x", 501)); problemCode(err) != "invalid_input" {
+	if _, err := e.Server.Operator.SetUserDisabled(t.Context(), apitest.Operator, p.Name, true, strings.Repeat("x", 501)); problemCode(err) != "invalid_input" {
 		t.Errorf("a long note: %v", err)
 	}
 }
@@ -90,7 +90,7 @@ func TestOperator_IDsComeBeforeNames(t *testing.T) {
 	e := apitest.StartAccounts(t, nil)
 	p := e.Register()
 	e.Want(e.Send("POST", "/api/v1/auth/register", "", object{"username": p.ID, "email": "impostor@example.com", "password": apitest.GoodPassword}), 201, "")
-	if u, err := e.Server.FindUser(p.ID); err != nil || u.Username != p.Name {
+	if u, err := e.Server.Operator.FindUser(p.ID); err != nil || u.Username != p.Name {
 		t.Errorf("found %+v, %v", u, err)
 	}
 }
@@ -105,7 +105,7 @@ func TestOneTimePassword(t *testing.T) {
 	}
 	set := func() string {
 		t.Helper()
-		made, err := e.Server.SetOneTimePassword(t.Context(), apitest.Operator, p.Name)
+		made, err := e.Server.Operator.SetOneTimePassword(t.Context(), apitest.Operator, p.Name)
 		if err != nil || made.UserID != p.ID || len(made.Password) != 23 || made.ExpiresAt == "" {
 			t.Fatalf("set: %+v, %v", made, err)
 		}
@@ -134,19 +134,19 @@ func TestOneTimePassword(t *testing.T) {
 	second := set()
 	third := set()
 	e.Want(login(object{"password": second, "new_password": "yet-another-one"}), 401, "invalid_credentials")
-	if u, err := e.Server.FindUser(p.Name); err != nil || !u.HasPassword {
+	if u, err := e.Server.Operator.FindUser(p.Name); err != nil || !u.HasPassword {
 		t.Errorf("with a one-time password: %+v, %v", u, err)
 	}
 	e.Clock.Advance(24 * time.Hour)
 	e.Want(login(object{"password": third, "new_password": "yet-another-one"}), 401, "invalid_credentials")
-	if u, err := e.Server.FindUser(p.Name); err != nil || u.HasPassword {
+	if u, err := e.Server.Operator.FindUser(p.Name); err != nil || u.HasPassword {
 		t.Errorf("with one whose day is over: %+v, %v", u, err)
 	}
 
-	if _, err := e.Server.SetUserDisabled(t.Context(), apitest.Operator, p.Name, true, ""); err != nil {
+	if _, err := e.Server.Operator.SetUserDisabled(t.Context(), apitest.Operator, p.Name, true, ""); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := e.Server.SetOneTimePassword(t.Context(), apitest.Operator, p.Name); problemCode(err) != "conflict" {
+	if _, err := e.Server.Operator.SetOneTimePassword(t.Context(), apitest.Operator, p.Name); problemCode(err) != "conflict" {
 		t.Errorf("of a disabled user: %v", err)
 	}
 	for _, ev := range e.EveryEvent(nil).Data {
@@ -161,7 +161,7 @@ func TestOneTimePassword_TwoAtOnce(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, nil)
 	p := e.Register()
-	made, err := e.Server.SetOneTimePassword(t.Context(), apitest.Operator, p.Name)
+	made, err := e.Server.Operator.SetOneTimePassword(t.Context(), apitest.Operator, p.Name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -193,7 +193,7 @@ func TestOperator_SetsPlans(t *testing.T) {
 	if limit(key) != "1000000" {
 		t.Fatalf("limit %s before", limit(key))
 	}
-	change, err := e.Server.SetPlan(t.Context(), apitest.Operator, p.Org, "gold")
+	change, err := e.Server.Operator.SetPlan(t.Context(), apitest.Operator, p.Org, "gold")
 	if err != nil || change.Plan == nil || *change.Plan != "gold" {
 		t.Fatalf("set: %+v, %v", change, err)
 	}
@@ -205,16 +205,16 @@ func TestOperator_SetsPlans(t *testing.T) {
 	}
 	e.Want(e.Send("PATCH", "/api/v1/organizations/"+p.Org, p.Token, object{"plan": "gold"}), 403, "forbidden")
 	var wrong *web.Problem
-	if _, err := e.Server.SetPlan(t.Context(), apitest.Operator, p.Org, "golld"); !errors.As(err, &wrong) || len(wrong.Errors) != 1 || !strings.Contains(wrong.Errors[0].Detail, "gold") {
+	if _, err := e.Server.Operator.SetPlan(t.Context(), apitest.Operator, p.Org, "golld"); !errors.As(err, &wrong) || len(wrong.Errors) != 1 || !strings.Contains(wrong.Errors[0].Detail, "gold") {
 		t.Errorf("a plan that is not there: %+v, want those that are", wrong)
 	}
-	if change, err = e.Server.SetPlan(t.Context(), apitest.Operator, p.Org, ""); err != nil || change.Plan != nil || limit(key) != "1000000" {
+	if change, err = e.Server.Operator.SetPlan(t.Context(), apitest.Operator, p.Org, ""); err != nil || change.Plan != nil || limit(key) != "1000000" {
 		t.Errorf("unset: %+v, %v, limit %s", change, err, limit(key))
 	}
 	for _, c := range []struct{ org, plan, want string }{
 		{p.Org, "lead", "invalid_input"}, {"org_none", "gold", "not_found"}, {"", "gold", "not_found"}, {"x\x00y", "", "not_found"},
 	} {
-		if _, err := e.Server.SetPlan(t.Context(), apitest.Operator, c.org, c.plan); problemCode(err) != c.want {
+		if _, err := e.Server.Operator.SetPlan(t.Context(), apitest.Operator, c.org, c.plan); problemCode(err) != c.want {
 			t.Errorf("%q %q: %v, want %s", c.org, c.plan, err, c.want)
 		}
 	}
@@ -228,7 +228,7 @@ func TestOperator_RotatesSigningKeys(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, nil)
 	p := e.Register()
-	made, err := e.Server.RotateSigningKey(t.Context(), apitest.Operator)
+	made, err := e.Server.Operator.RotateSigningKey(t.Context(), apitest.Operator)
 	if err != nil || made.ID == "" || made.Algorithm != "ES256" || made.SignsFrom == "" {
 		t.Fatalf("rotate: %+v, %v", made, err)
 	}
@@ -277,7 +277,7 @@ func TestOperator_ReadsEveryOrganizationsAuditLog(t *testing.T) {
 		t.Errorf("pages gave %d events", got)
 	}
 	for _, bad := range []map[string]string{{"limit": "0"}, {"cursor": "%"}, {"since": "now"}, {"event": "*"}} {
-		if _, err := e.Server.AuditLog(func(name string) string { return bad[name] }); problemCode(err) != "invalid_input" {
+		if _, err := e.Server.Operator.AuditLog(func(name string) string { return bad[name] }); problemCode(err) != "invalid_input" {
 			t.Errorf("%v: %v", bad, err)
 		}
 	}

@@ -129,13 +129,13 @@ func TestImport_CustomersKeysAreTheOperators(t *testing.T) {
 	e := apitest.StartAccounts(t, nil)
 	p := e.Register()
 	team := e.Team(p)
-	if _, err := e.Server.Sellers().SetSeller(t.Context(), apitest.Operator, p.Org, true, ""); err != nil {
+	if _, err := e.Server.Operator.SetSeller(t.Context(), apitest.Operator, p.Org, true, ""); err != nil {
 		t.Fatal(err)
 	}
 	customers, personal := object{"key": "an-old-key-of-acme"}, object{"key": "an-old-personal-key"}
 	text := apitest.Encode(keyLine(apitest.SecretOf(customers), "organization_id", team, "owner", "acme")) + "\n" +
 		apitest.Encode(keyLine(apitest.SecretOf(personal), "owner", p.Name))
-	if _, err := e.Server.Importer(apitest.Operator).Import(t.Context(), strings.NewReader(text), 1, false); err != nil {
+	if _, err := e.Server.Operator.Importer(apitest.Operator).Import(t.Context(), strings.NewReader(text), 1, false); err != nil {
 		t.Fatal(err)
 	}
 	for org, maker := range map[string]string{team: "operator", p.Org: p.ID} {
@@ -147,7 +147,7 @@ func TestImport_CustomersKeysAreTheOperators(t *testing.T) {
 	if got := e.OperatorEvents("api_key.imported")[0].IP; got != apitest.Operator.Address {
 		t.Errorf("the event has the address %q", got)
 	}
-	if _, err := e.Server.ResetPassword(t.Context(), apitest.Operator, p.Name, account.Cleanup{APIKeys: true}); err != nil {
+	if _, err := e.Server.Operator.ResetPassword(t.Context(), apitest.Operator, p.Name, account.Cleanup{APIKeys: true}); err != nil {
 		t.Fatal(err)
 	}
 	e.WantKeys("the customer's", 200, customers)

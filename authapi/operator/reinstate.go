@@ -12,7 +12,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// ReinstatedKeys is the result of [Repairs.ReinstateKeys].
+// ReinstatedKeys is the result of [Service.ReinstateKeys].
 type ReinstatedKeys struct {
 	OrganizationID string `json:"organization_id"`
 	Reinstated     int    `json:"reinstated"`
@@ -64,8 +64,8 @@ const (
 const exactTime = "2006-01-02T15:04:05.000Z07:00"
 
 // ReinstateKey undoes the revocation of a key, which is named by its id or its SHA-256 in hexadecimal.
-func (rs *Repairs) ReinstateKey(ctx context.Context, by Operator, name, note string) (Key, error) {
-	r := repair{rs.s, by, note}
+func (s *Service) ReinstateKey(ctx context.Context, by Operator, name, note string) (Key, error) {
+	r := repair{s, by, note}
 	if err := checkNote(note); err != nil {
 		return Key{}, err
 	}
@@ -90,8 +90,8 @@ func errStaysRevoked(cause state.Cause) error {
 // ReinstateKeys undoes one run of [Service.RevokeKeys]: the one that started exactly at since (RFC 3339), or the only one since then.
 // If there are several, it changes nothing, and returns a 409 that lists them. The result lists the other keys that were revoked since
 // then. After an error, some keys may remain; call it again.
-func (rs *Repairs) ReinstateKeys(ctx context.Context, by Operator, organizationID, since, note string) (ReinstatedKeys, error) {
-	r := repair{rs.s, by, note}
+func (s *Service) ReinstateKeys(ctx context.Context, by Operator, organizationID, since, note string) (ReinstatedKeys, error) {
+	r := repair{s, by, note}
 	done := ReinstatedKeys{OrganizationID: organizationID, LeftKeys: []LeftKey{}}
 	from, ok := web.ParseTime(since)
 	if !ok {

@@ -59,8 +59,8 @@ func (r repair) member(organizationID, name string) (*state.Membership, error) {
 }
 
 // AddMember makes a user a member at once, even if members must send invitations.
-func (rs *Repairs) AddMember(ctx context.Context, by Operator, organizationID, name, role, note string) (Member, error) {
-	r := repair{rs.s, by, note}
+func (s *Service) AddMember(ctx context.Context, by Operator, organizationID, name, role, note string) (Member, error) {
+	r := repair{s, by, note}
 	user, err := r.newcomer(organizationID, name, role)
 	if err != nil {
 		return Member{}, err
@@ -79,8 +79,8 @@ func (rs *Repairs) AddMember(ctx context.Context, by Operator, organizationID, n
 }
 
 // SetRole gives a member another role.
-func (rs *Repairs) SetRole(ctx context.Context, by Operator, organizationID, name, role, note string) (Member, error) {
-	r := repair{rs.s, by, note}
+func (s *Service) SetRole(ctx context.Context, by Operator, organizationID, name, role, note string) (Member, error) {
+	r := repair{s, by, note}
 	if err := checkRole(organizationID, role); err != nil {
 		return Member{}, err
 	}
@@ -100,8 +100,8 @@ func (rs *Repairs) SetRole(ctx context.Context, by Operator, organizationID, nam
 }
 
 // RemoveMember ends a membership.
-func (rs *Repairs) RemoveMember(ctx context.Context, by Operator, organizationID, name, note string) error {
-	r := repair{rs.s, by, note}
+func (s *Service) RemoveMember(ctx context.Context, by Operator, organizationID, name, note string) error {
+	r := repair{s, by, note}
 	m, err := r.member(organizationID, name)
 	if err != nil {
 		return err
@@ -117,8 +117,8 @@ func (r repair) removal(m *state.Membership, detail ...string) state.Command {
 }
 
 // TransferOrganization makes a user the only owner. The user need not be a member. The previous owners stay as admins.
-func (rs *Repairs) TransferOrganization(ctx context.Context, by Operator, id, name, note string) (Organization, error) {
-	r := repair{rs.s, by, note}
+func (s *Service) TransferOrganization(ctx context.Context, by Operator, id, name, note string) (Organization, error) {
+	r := repair{s, by, note}
 	user, err := r.newcomer(id, name, state.RoleOwner)
 	if err != nil {
 		return Organization{}, err
@@ -150,8 +150,7 @@ func (r repair) ownersOf(organizationID string) (ids []string, err error) {
 }
 
 // ListInvitations lists an organization's invitations. query has limit, cursor and include_ended.
-func (rs *Repairs) ListInvitations(organizationID string, query func(name string) string) (page Page[organization.InvitationBody], err error) {
-	s := rs.s
+func (s *Service) ListInvitations(organizationID string, query func(name string) string) (page Page[organization.InvitationBody], err error) {
 	if _, err := s.FindOrganization(organizationID); err != nil {
 		return page, err
 	}
@@ -174,8 +173,8 @@ func (rs *Repairs) ListInvitations(organizationID string, query func(name string
 }
 
 // WithdrawInvitation ends the invitation of an address or a user.
-func (rs *Repairs) WithdrawInvitation(ctx context.Context, by Operator, organizationID, name, note string) error {
-	r := repair{rs.s, by, note}
+func (s *Service) WithdrawInvitation(ctx context.Context, by Operator, organizationID, name, note string) error {
+	r := repair{s, by, note}
 	i, err := r.invitation(organizationID, name)
 	if err != nil {
 		return err

@@ -10,15 +10,6 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Repairs lets operators do in any organization what its members can do, and delete accounts. It proposes the members' own commands
-// with the operator as their actor, so the same rules decide. It is safe for concurrent use.
-//
-// A user is named by id, user name or e-mail address. A note goes into the audit log and may be "".
-type Repairs struct{ s *Service }
-
-// NewRepairs returns these commands for the cluster of s.
-func NewRepairs(s *Service) *Repairs { return &Repairs{s} }
-
 // repair is one call of an operator.
 type repair struct {
 	*Service
@@ -56,8 +47,8 @@ func (s *Service) lookUpOrganization(id string) (Organization, error) {
 }
 
 // CreateOrganization creates an organization without members.
-func (rs *Repairs) CreateOrganization(ctx context.Context, by Operator, name, note string) (Organization, error) {
-	r := repair{rs.s, by, note}
+func (s *Service) CreateOrganization(ctx context.Context, by Operator, name, note string) (Organization, error) {
+	r := repair{s, by, note}
 	name, err := checkOrganizationName(name)
 	if err != nil {
 		return Organization{}, err
@@ -84,8 +75,8 @@ func checkOrganizationName(given string) (string, error) {
 }
 
 // RenameOrganization gives an organization another name.
-func (rs *Repairs) RenameOrganization(ctx context.Context, by Operator, id, name, note string) (org Organization, err error) {
-	r := repair{rs.s, by, note}
+func (s *Service) RenameOrganization(ctx context.Context, by Operator, id, name, note string) (org Organization, err error) {
+	r := repair{s, by, note}
 	if org, err = r.lookUpOrganization(id); err != nil {
 		return org, err
 	}
@@ -105,13 +96,13 @@ func (rs *Repairs) RenameOrganization(ctx context.Context, by Operator, id, name
 }
 
 // UpdateKey changes the fields of a key that req has. As with [Service.SetKeyLimit], a limit may be above the plan.
-func (rs *Repairs) UpdateKey(ctx context.Context, by Operator, name string, req organization.UpdateKeyRequest, note string) (Key, error) {
-	return rs.UpdateKeyIf(ctx, by, name, "", req, note)
+func (s *Service) UpdateKey(ctx context.Context, by Operator, name string, req organization.UpdateKeyRequest, note string) (Key, error) {
+	return s.UpdateKeyIf(ctx, by, name, "", req, note)
 }
 
-// KeyTag returns a key's entity tag, for [Repairs.UpdateKeyIf].
-func (rs *Repairs) KeyTag(name string) (string, error) {
-	key, err := rs.s.lookUpKey(name)
+// KeyTag returns a key's entity tag, for [Service.UpdateKeyIf].
+func (s *Service) KeyTag(name string) (string, error) {
+	key, err := s.lookUpKey(name)
 	if err != nil {
 		return "", operatorError(err)
 	}
@@ -119,8 +110,8 @@ func (rs *Repairs) KeyTag(name string) (string, error) {
 }
 
 // UpdateKeyIf is UpdateKey, but returns a 409 if the key no longer has this entity tag. The tag "" matches every key.
-func (rs *Repairs) UpdateKeyIf(ctx context.Context, by Operator, name, tag string, req organization.UpdateKeyRequest, note string) (Key, error) {
-	r := repair{rs.s, by, note}
+func (s *Service) UpdateKeyIf(ctx context.Context, by Operator, name, tag string, req organization.UpdateKeyRequest, note string) (Key, error) {
+	r := repair{s, by, note}
 	key, err := r.lookUpKey(name)
 	if err != nil {
 		return Key{}, operatorError(err)
@@ -147,7 +138,7 @@ func (rs *Repairs) UpdateKeyIf(ctx context.Context, by Operator, name, tag strin
 		cmd.IfMatch = []string{tag}
 	}
 	if err := r.propose(ctx, cmd); err != nil {
-		if now, _ := rs.KeyTag(name); tag != "" && now != "" && now != tag { // on this listener, a 412 asks whether the level may rise
+		if now, _ := s.KeyTag(name); tag != "" && now != "" && now != tag { // on this listener, a 412 asks whether the level may rise
 			return Key{}, errConflict("the key has changed since it was read")
 		}
 		return Key{}, err
@@ -158,8 +149,7 @@ func (rs *Repairs) UpdateKeyIf(ctx context.Context, by Operator, name, tag strin
 }
 
 // CountKeys sums up an organization's keys.
-func (rs *Repairs) CountKeys(organizationID string) (organization.KeyStats, error) {
-	s := rs.s
+func (s *Service) CountKeys(organizationID string) (organization.KeyStats, error) {
 	s.cluster.CatchUpToRead()
 	if _, err := s.FindOrganization(organizationID); err != nil {
 		return organization.KeyStats{}, err

@@ -35,22 +35,22 @@ func TestReseal(t *testing.T) {
 	seal := sealer.AddKey()
 	maintain := func() operator.Resealing {
 		t.Helper()
-		if err := e.Server.Maintain(t.Context()); err != nil {
+		if err := e.Server.Operator.Maintain(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		r, ok := e.Server.Resealing()
+		r, ok := e.Server.Operator.Resealing()
 		if !ok {
 			t.Fatal("nothing is known of it")
 		}
 		return r
 	}
-	if r, ok := e.Server.Resealing(); !ok || !r.Done {
+	if r, ok := e.Server.Operator.Resealing(); !ok || !r.Done {
 		t.Errorf("with one key: %+v", r)
 	}
-	if err := e.Server.RotateSecretsKey(t.Context(), operator.Operator{Address: "127.0.0.1"}, "k2", seal); err != nil {
+	if err := e.Server.Operator.RotateSecretsKey(t.Context(), operator.Operator{Address: "127.0.0.1"}, "k2", seal); err != nil {
 		t.Fatal(err)
 	}
-	if r, ok := e.Server.Resealing(); ok {
+	if r, ok := e.Server.Operator.Resealing(); ok {
 		t.Errorf("what was found under the old key is said of the new one: %+v", r)
 	}
 	for i := 0; ; i++ {
@@ -81,7 +81,7 @@ func TestReseal(t *testing.T) {
 		t.Errorf("looking made %d log entries", got-before)
 	}
 	sealer.DropKeys()
-	if err := e.Server.CheckSecrets(); err != nil {
+	if err := e.Server.Operator.CheckSecrets(); err != nil {
 		t.Errorf("with the new key alone: %v", err)
 	}
 	again := e.Send("POST", "/api/v1/api-keys", p.Token, object{"name": "key 0", "organization_id": p.Org, "scopes": []string{"events:read"}}, "Idempotency-Key", "once-0")
@@ -97,7 +97,7 @@ func TestReseal(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer srv.Shutdown(t.Context())
-	if err := srv.CheckSecrets(); err != nil {
+	if err := srv.Operator.CheckSecrets(); err != nil {
 		t.Errorf("after a start: %v", err)
 	}
 	page := e.EveryEvent(map[string]string{"event": "secrets_key.rotated"})
@@ -111,7 +111,7 @@ func TestReseal_AnotherLeaderGoesOn(t *testing.T) {
 	t.Parallel()
 	e, sealer, _ := underway(t, 300)
 	seal := sealer.AddKey()
-	if err := e.Server.RotateSecretsKey(t.Context(), operator.Operator{}, "k2", seal); err != nil {
+	if err := e.Server.Operator.RotateSecretsKey(t.Context(), operator.Operator{}, "k2", seal); err != nil {
 		t.Fatal(err)
 	}
 	lost, batches := errors.New("lost the leadership"), 0
@@ -124,10 +124,10 @@ func TestReseal_AnotherLeaderGoesOn(t *testing.T) {
 		}
 		return true, nil
 	})
-	if err := e.Server.Maintain(t.Context()); !errors.Is(err, lost) {
+	if err := e.Server.Operator.Maintain(t.Context()); !errors.Is(err, lost) {
 		t.Fatalf("Maintain: %v", err)
 	}
-	one, ok := e.Server.Resealing()
+	one, ok := e.Server.Operator.Resealing()
 	if ok && one.Done {
 		t.Errorf("the one that stopped: %+v", one)
 	}
@@ -144,17 +144,17 @@ func TestReseal_AnotherLeaderGoesOn(t *testing.T) {
 		if i > 1000 {
 			t.Fatalf("never done: %+v", r)
 		}
-		if err := srv.Maintain(t.Context()); err != nil {
+		if err := srv.Operator.Maintain(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		e.Clock.Advance(31 * time.Second)
-		r, _ = srv.Resealing()
+		r, _ = srv.Operator.Resealing()
 	}
 	if r.Resealed == 0 || r.Resealed >= 302 || r.Records != 302 {
 		t.Errorf("the second one: %+v", r)
 	}
 	sealer.DropKeys()
-	if err := srv.CheckSecrets(); err != nil {
+	if err := srv.Operator.CheckSecrets(); err != nil {
 		t.Error(err)
 	}
 }
@@ -164,18 +164,18 @@ func TestReseal_KeyDroppedTooEarly(t *testing.T) {
 	t.Parallel()
 	e, sealer, _ := underway(t, 3)
 	seal := sealer.AddKey()
-	if err := e.Server.RotateSecretsKey(t.Context(), operator.Operator{}, "k2", seal); err != nil {
+	if err := e.Server.Operator.RotateSecretsKey(t.Context(), operator.Operator{}, "k2", seal); err != nil {
 		t.Fatal(err)
 	}
 	sealer.DropKeys()
-	if err := e.Server.CheckSecrets(); !errors.Is(err, state.ErrSecretsKey) || !strings.Contains(err.Error(), "signing key") {
+	if err := e.Server.Operator.CheckSecrets(); !errors.Is(err, state.ErrSecretsKey) || !strings.Contains(err.Error(), "signing key") {
 		t.Errorf("CheckSecrets: %v", err)
 	}
 	sealer.AddKey()
-	if err := e.Server.Maintain(t.Context()); err != nil {
+	if err := e.Server.Operator.Maintain(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if r, ok := e.Server.Resealing(); !ok || r.Unopenable != 5 || r.Done {
+	if r, ok := e.Server.Operator.Resealing(); !ok || r.Unopenable != 5 || r.Done {
 		t.Errorf("resealing: %+v", r)
 	}
 }
@@ -200,16 +200,16 @@ func TestReseal_GossipKeyring(t *testing.T) {
 		keys = append(keys, state.GossipKey{ID: id, Sealed: sealed})
 	}
 	put(1, keys...)
-	if err := e.Server.RotateSecretsKey(t.Context(), operator.Operator{}, "k2", sealer.AddKey()); err != nil {
+	if err := e.Server.Operator.RotateSecretsKey(t.Context(), operator.Operator{}, "k2", sealer.AddKey()); err != nil {
 		t.Fatal(err)
 	}
 	maintain := func() (r operator.Resealing) {
 		t.Helper()
 		for range 4 {
-			if err := e.Server.Maintain(t.Context()); err != nil {
+			if err := e.Server.Operator.Maintain(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			if r, _ = e.Server.Resealing(); r.Done {
+			if r, _ = e.Server.Operator.Resealing(); r.Done {
 				break
 			}
 			e.Clock.Advance(31 * time.Second)
@@ -217,10 +217,10 @@ func TestReseal_GossipKeyring(t *testing.T) {
 		return r
 	}
 	// Between the first look and the second comes a version that was made before the first.
-	if err := e.Server.Maintain(t.Context()); err != nil {
+	if err := e.Server.Operator.Maintain(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if r, ok := e.Server.Resealing(); !ok || r.Records != 4 || r.Resealed != 4 || r.Done {
+	if r, ok := e.Server.Operator.Resealing(); !ok || r.Records != 4 || r.Resealed != 4 || r.Done {
 		t.Errorf("after one look: %+v", r)
 	}
 	put(2, keys...)
@@ -229,7 +229,7 @@ func TestReseal_GossipKeyring(t *testing.T) {
 		t.Errorf("at the end: %+v", r)
 	}
 	sealer.DropKeys()
-	if err := e.Server.CheckSecrets(); err != nil {
+	if err := e.Server.Operator.CheckSecrets(); err != nil {
 		t.Errorf("with the new key alone: %v", err)
 	}
 	ring, err := e.Cluster.GossipKeyring()
@@ -243,14 +243,14 @@ func TestReseal_GossipKeyring(t *testing.T) {
 	}
 	// What nobody opens any more is told of.
 	put(3, keys...)
-	if err := e.Server.CheckSecrets(); !errors.Is(err, state.ErrSecretsKey) || !strings.Contains(err.Error(), "key of gossip two") {
+	if err := e.Server.Operator.CheckSecrets(); !errors.Is(err, state.ErrSecretsKey) || !strings.Contains(err.Error(), "key of gossip two") {
 		t.Errorf("CheckSecrets: %v", err)
 	}
 	e.Clock.Advance(2 * time.Hour)
-	if err := e.Server.Maintain(t.Context()); err != nil {
+	if err := e.Server.Operator.Maintain(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if r, _ := e.Server.Resealing(); r.Done || r.Unopenable != 2 {
+	if r, _ := e.Server.Operator.Resealing(); r.Done || r.Unopenable != 2 {
 		t.Errorf("with keys that nobody opens: %+v", r)
 	}
 }

@@ -21,7 +21,7 @@ func putOldKeys(e *apitest.API, p apitest.Person, n int) {
 
 func wantAllRevoked(t *testing.T, e *apitest.API, p apitest.Person) {
 	t.Helper()
-	made, err := e.Server.ResetPassword(t.Context(), apitest.Operator, p.Name, account.Cleanup{APIKeys: true})
+	made, err := e.Server.Operator.ResetPassword(t.Context(), apitest.Operator, p.Name, account.Cleanup{APIKeys: true})
 	if err != nil || len(made.Unfinished) > 0 {
 		t.Fatalf("the reset has failed with %v, and has left %q unfinished", err, made.Unfinished)
 	}
@@ -87,7 +87,7 @@ func TestResetPassword_FailsAfterThePasswordHasChanged(t *testing.T) {
 			}
 			return true, nil
 		})
-		made, err := e.Server.ResetPassword(t.Context(), apitest.Operator, p.Name, account.Cleanup{APIKeys: true})
+		made, err := e.Server.Operator.ResetPassword(t.Context(), apitest.Operator, p.Name, account.Cleanup{APIKeys: true})
 		if err != nil {
 			t.Fatal(err)
 		}

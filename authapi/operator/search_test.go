@@ -21,7 +21,7 @@ func TestSearch_GoesOnAfterAnEmptyPage(t *testing.T) {
 	var got []string
 	query := url.Values{"search": {" nAME-1040"}, "limit": {"5"}}
 	for i, want := range []int{0, 5, 5} {
-		page, err := e.Server.ListOrganizations(query.Get)
+		page, err := e.Server.Operator.ListOrganizations(query.Get)
 		isLast := i == 2
 		if err != nil || len(page.Data) != want || (page.NextCursor == nil) != isLast {
 			t.Fatalf("page %d: %+v, %v; want %d organizations, and a cursor unless it is the last", i, page, err, want)

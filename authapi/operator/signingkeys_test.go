@@ -38,7 +38,7 @@ func TestVerify_KeysOverTime(t *testing.T) {
 			}
 			maintain := func() {
 				t.Helper()
-				if err := e.Server.Maintain(t.Context()); err != nil {
+				if err := e.Server.Operator.Maintain(t.Context()); err != nil {
 					t.Fatalf("Maintain: %v", err)
 				}
 			}
@@ -112,12 +112,12 @@ func TestMaintain(t *testing.T) {
 	if err != nil || secrets == nil || len(secrets.BucketKey) != 16 || secrets.ClusterID == "" {
 		t.Fatalf("secrets = %+v, %v", secrets, err)
 	}
-	if err := e.Server.CheckSecrets(); err != nil {
+	if err := e.Server.Operator.CheckSecrets(); err != nil {
 		t.Errorf("CheckSecrets: %v", err)
 	}
 	before := e.Cluster.Index()
 	for range 10 {
-		if err := e.Server.Maintain(t.Context()); err != nil {
+		if err := e.Server.Operator.Maintain(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -125,7 +125,7 @@ func TestMaintain(t *testing.T) {
 		t.Errorf("maintenance with nothing due made %d log entries", got-before)
 	}
 	e.Clock.Advance(time.Minute)
-	if err := e.Server.Maintain(t.Context()); err != nil {
+	if err := e.Server.Operator.Maintain(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	prunes := e.Cluster.Prunes()
@@ -139,10 +139,10 @@ func TestMaintain(t *testing.T) {
 	}
 
 	// By command. One that does not sign yet is replaced.
-	if _, err := e.Server.RotateSigningKey(t.Context(), operator.Operator{}); err != nil {
+	if _, err := e.Server.Operator.RotateSigningKey(t.Context(), operator.Operator{}); err != nil {
 		t.Fatalf("RotateSigningKey: %v", err)
 	}
-	if _, err := e.Server.RotateSigningKey(t.Context(), operator.Operator{}); err != nil {
+	if _, err := e.Server.Operator.RotateSigningKey(t.Context(), operator.Operator{}); err != nil {
 		t.Errorf("a second rotation at once: %v", err)
 	}
 	if keys, _ := e.Cluster.SigningKeys(); len(keys) != 2 {
@@ -151,12 +151,12 @@ func TestMaintain(t *testing.T) {
 	// Not while four keys verify.
 	for range 2 {
 		e.Clock.Advance(2 * operator.KeyLead)
-		if _, err := e.Server.RotateSigningKey(t.Context(), operator.Operator{}); err != nil {
+		if _, err := e.Server.Operator.RotateSigningKey(t.Context(), operator.Operator{}); err != nil {
 			t.Fatalf("RotateSigningKey: %v", err)
 		}
 	}
 	e.Clock.Advance(2 * operator.KeyLead)
-	if _, err := e.Server.RotateSigningKey(t.Context(), operator.Operator{}); problemCode(err) != "conflict" {
+	if _, err := e.Server.Operator.RotateSigningKey(t.Context(), operator.Operator{}); problemCode(err) != "conflict" {
 		t.Errorf("a fifth key: %v", err)
 	}
 }
@@ -172,7 +172,7 @@ func TestBeforeTheClusterHasSecrets(t *testing.T) {
 	e.Want(e.Send("POST", "/api/v1/auth/register", "", reg), 503, "cluster_unavailable")
 	e.Want(e.Refresh("rt_x"), 503, "cluster_unavailable")
 	e.Want(e.Do("GET", "/.well-known/jwks.json", ""), 200, "")
-	if err := e.Server.CheckSecrets(); err != nil {
+	if err := e.Server.Operator.CheckSecrets(); err != nil {
 		t.Errorf("CheckSecrets: %v", err)
 	}
 }
@@ -187,7 +187,7 @@ func TestCheckSecrets_AnotherKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer srv.Shutdown(t.Context())
-	if err := srv.CheckSecrets(); !errors.Is(err, state.ErrSecretsKey) {
+	if err := srv.Operator.CheckSecrets(); !errors.Is(err, state.ErrSecretsKey) {
 		t.Errorf("CheckSecrets = %v, want ErrSecretsKey", err)
 	}
 }

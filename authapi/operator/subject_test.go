@@ -86,7 +86,7 @@ func TestSubject_NamesWhatRequestsSpend(t *testing.T) {
 		{"192.0.2.9", "address", "192.0.2.9", "", []string{"anonymous=1"}, []string{"key-address"}},
 		{"::ffff:192.0.2.9", "address", "192.0.2.9", "", []string{"anonymous=1"}, []string{"key-address"}},
 	} {
-		s, err := e.Server.Subject(test.subject)
+		s, err := e.Server.Operator.Subject(test.subject)
 		if err != nil {
 			t.Fatalf("%s: %v", test.subject, err)
 		}
@@ -102,7 +102,7 @@ func TestSubject_NamesWhatRequestsSpend(t *testing.T) {
 			}
 		}
 	}
-	bySecret, err := e.Server.SubjectByKey(sha256.Sum256([]byte(secret)))
+	bySecret, err := e.Server.Operator.SubjectByKey(sha256.Sum256([]byte(secret)))
 	if err != nil || bySecret.ID != record.ID || len(bySecret.Buckets) != 4 {
 		t.Errorf("by its hash: %+v, %v", bySecret, err)
 	}
@@ -112,7 +112,7 @@ func TestSubject_Users(t *testing.T) {
 	t.Parallel()
 	e := subjectEdge(t)
 	e.Cluster.PutUser(state.User{ID: "usr_1", Username: "one", PersonalOrg: "org_1"})
-	s, err := e.Server.Subject("usr_1")
+	s, err := e.Server.Operator.Subject("usr_1")
 	if err != nil || s.Kind != "user" || s.OrganizationID != "org_1" || s.Buckets[0].Policy != "user" || s.Buckets[0].Source != "" {
 		t.Fatalf("%+v, %v", s, err)
 	}
@@ -122,11 +122,11 @@ func TestSubject_Users(t *testing.T) {
 	}
 	e.Cluster.PutUser(state.User{ID: "usr_1", Username: "one", PersonalOrg: "org_gold"})
 	e.Cluster.PutMembership(state.Membership{OrganizationID: "org_gold", UserID: "usr_1", Role: state.RoleMember})
-	if s, err = e.Server.Subject("usr_1"); err != nil || s.Buckets[0].Source != "plan gold" || s.Buckets[0].Rule != apitest.Window(77, 60) {
+	if s, err = e.Server.Operator.Subject("usr_1"); err != nil || s.Buckets[0].Source != "plan gold" || s.Buckets[0].Rule != apitest.Window(77, 60) {
 		t.Errorf("with a plan: %+v, %v", s, err)
 	}
 	e.Cluster.PutUser(state.User{ID: "usr_1", Username: "one", PersonalOrg: "org_1", DisabledAt: 5})
-	if s, err = e.Server.Subject("usr_1"); err != nil || s.Note == "" {
+	if s, err = e.Server.Operator.Subject("usr_1"); err != nil || s.Note == "" {
 		t.Errorf("disabled: %+v, %v", s, err)
 	}
 }
@@ -148,7 +148,7 @@ func TestSubject_Keys(t *testing.T) {
 		"revoked": {func(k *state.APIKey) { k.RevokedAt = 9 }, "", policy.DefaultLimits().APIKey, "revoked", false},
 		"expired": {func(k *state.APIKey) { k.ExpiresAt = 9 }, "", policy.DefaultLimits().APIKey, "expired", false},
 	} {
-		s, err := e.Server.SubjectByKey(sha256.Sum256([]byte(e.PutKey(test.change))))
+		s, err := e.Server.Operator.SubjectByKey(sha256.Sum256([]byte(e.PutKey(test.change))))
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
@@ -170,11 +170,11 @@ func TestSubject_Refuses(t *testing.T) {
 		"192.0.2.0/24": operator.ErrSubject, "2001:db8::/48": operator.ErrSubject, "fe80::1%eth0": operator.ErrSubject,
 		"KEY_1": operator.ErrSubject, "key_none": operator.ErrNoSubject, "usr_none": operator.ErrNoSubject, "org_none": operator.ErrNoSubject,
 	} {
-		if s, err := e.Server.Subject(text); !errors.Is(err, want) {
+		if s, err := e.Server.Operator.Subject(text); !errors.Is(err, want) {
 			t.Errorf("%q: %+v, %v; want %v", text, s, err, want)
 		}
 	}
-	if _, err := e.Server.SubjectByKey([32]byte{1}); !errors.Is(err, operator.ErrNoSubject) {
+	if _, err := e.Server.Operator.SubjectByKey([32]byte{1}); !errors.Is(err, operator.ErrNoSubject) {
 		t.Errorf("an unknown hash: %v", err)
 	}
 }
@@ -193,7 +193,7 @@ func TestResetLimits_CommandsAndAudit(t *testing.T) {
 	for i := range 70 {
 		s.Buckets = append(s.Buckets, policy.SubjectBucket{Policy: []string{"api_key", "day"}[i%2], Bucket: limiter.BucketID{byte(i + 1)}, Rule: apitest.Window(5, 60)})
 	}
-	if err := e.Server.ResetLimits(context.Background(), s); err != nil {
+	if err := e.Server.Operator.ResetLimits(context.Background(), s); err != nil {
 		t.Fatal(err)
 	}
 	if len(commands) != 2 || len(commands[0].Buckets) != 64 || len(commands[1].Buckets) != 6 {
@@ -222,7 +222,7 @@ func TestResetLimits_CommandsAndAudit(t *testing.T) {
 		}
 	}
 	e.Cluster.SetUnavailable(state.ErrUnavailable)
-	if err := e.Server.ResetLimits(context.Background(), s); !errors.Is(err, state.ErrUnavailable) {
+	if err := e.Server.Operator.ResetLimits(context.Background(), s); !errors.Is(err, state.ErrUnavailable) {
 		t.Errorf("without a leader: %v", err)
 	}
 }
@@ -235,14 +235,14 @@ func TestResetLimits_FailsWhileRoomIsBeingMade(t *testing.T) {
 		buckets = append(buckets, policy.SubjectBucket{Policy: "api_key", Bucket: limiter.BucketID{1, byte(i), byte(i >> 8)}, Rule: apitest.Window(5, 60)})
 	}
 	s := policy.Subject{Kind: "api_key", ID: "key_1", Buckets: buckets[1:]}
-	if err := e.Server.ResetLimits(t.Context(), s); err != nil {
+	if err := e.Server.Operator.ResetLimits(t.Context(), s); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := e.Cluster.Propose(t.Context(), [16]byte{1}, state.Horizon{Until: apitest.Epoch.AddDate(0, 0, 2).UnixMilli()}); err != nil {
 		t.Fatal(err)
 	}
 	s.Buckets = buckets[:1]
-	if err := e.Server.ResetLimits(t.Context(), s); !cluster.RefusedWith(err, state.CodeTooManyResets) {
+	if err := e.Server.Operator.ResetLimits(t.Context(), s); !cluster.RefusedWith(err, state.CodeTooManyResets) {
 		t.Errorf("got %v, want too many resets", err)
 	}
 }

@@ -47,34 +47,34 @@ const (
 )
 
 // DisableOrganization suspends an organization. A dry run changes nothing. It returns a 409 for the default organization.
-func (s *Sellers) DisableOrganization(ctx context.Context, by Operator, id string, dryRun bool, note string) (Suspension, error) {
+func (s *Service) DisableOrganization(ctx context.Context, by Operator, id string, dryRun bool, note string) (Suspension, error) {
 	return inOrganization(ctx, s, id, note, func(ctx context.Context, org *state.Organization) (_ Suspension, err error) {
 		if org.ID == state.DefaultOrgID {
 			return Suspension{}, errConflict("the organization default cannot be disabled; to suspend one of its customers, run `sluice owner set OWNER --disable`")
 		}
 		if !dryRun { // first, so that counting does not delay it
-			if org, err = s.service.setDisabled(ctx, by, org.ID, true, note); err != nil {
+			if org, err = s.setDisabled(ctx, by, org.ID, true, note); err != nil {
 				return Suspension{}, err
 			}
 		}
-		members, err := s.service.state.MembersOf(org.ID, "", maxCountedMembers)
-		Warn(ctx, s.service.otherOrganizationsWarning(org.ID, members)...)
-		Warn(ctx, s.service.returnWarning(org.ID, members)...)
+		members, err := s.state.MembersOf(org.ID, "", maxCountedMembers)
+		Warn(ctx, s.otherOrganizationsWarning(org.ID, members)...)
+		Warn(ctx, s.returnWarning(org.ID, members)...)
 		stops := Stops{Members: len(members), Complete: err == nil}
-		s.service.countStops(org, &stops)
-		return Suspension{s.service.newOrganization(org), stops}, nil
+		s.countStops(org, &stops)
+		return Suspension{s.newOrganization(org), stops}, nil
 	})
 }
 
 // EnableOrganization ends a suspension.
-func (s *Sellers) EnableOrganization(ctx context.Context, by Operator, id, note string) (Organization, error) {
+func (s *Service) EnableOrganization(ctx context.Context, by Operator, id, note string) (Organization, error) {
 	return inOrganization(ctx, s, id, note, func(ctx context.Context, org *state.Organization) (_ Organization, err error) {
 		if org.ID != state.DefaultOrgID { // it may not be stored yet
-			if org, err = s.service.setDisabled(ctx, by, org.ID, false, note); err != nil {
+			if org, err = s.setDisabled(ctx, by, org.ID, false, note); err != nil {
 				return Organization{}, err
 			}
 		}
-		return s.service.newOrganization(org), nil
+		return s.newOrganization(org), nil
 	})
 }
 

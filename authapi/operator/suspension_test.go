@@ -19,7 +19,7 @@ func TestSuspension_OutlastsAnImport(t *testing.T) {
 	p := from.Register()
 	secret := apitest.SecretOf(from.CreateKey(p.Token, p.Org, "events:read"))
 	hash := sha256.Sum256([]byte(secret))
-	if _, err := from.Server.Sellers().DisableOrganization(t.Context(), apitest.Operator, p.Org, false, ""); err != nil {
+	if _, err := from.Server.Operator.DisableOrganization(t.Context(), apitest.Operator, p.Org, false, ""); err != nil {
 		t.Fatal(err)
 	}
 
@@ -48,11 +48,11 @@ func TestSuspension_OutlastsAnImport(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			into := apitest.StartAccounts(t, nil)
-			if report, err := into.Server.Import(t.Context(), lines, 1, false); err != nil || report.Keys != 1 {
+			if report, err := into.Server.Operator.Importer(operator.Operator{}).Import(t.Context(), lines, 1, false); err != nil || report.Keys != 1 {
 				t.Fatalf("got %+v and %v, want one key", report, err)
 			}
 			into.Want(into.VerifyBearer(secret), 403, "owner_disabled")
-			if _, err := into.Server.Sellers().EnableOrganization(t.Context(), apitest.Operator, p.Org, ""); err != nil {
+			if _, err := into.Server.Operator.EnableOrganization(t.Context(), apitest.Operator, p.Org, ""); err != nil {
 				t.Fatal(err)
 			}
 			into.Want(into.VerifyBearer(secret), 200, "")

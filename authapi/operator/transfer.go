@@ -29,23 +29,14 @@ type (
 	Export = transfer.Export
 )
 
-// Import reads users, owners and keys from NDJSON. Each line is either applied whole or reported with its number, counted from
-// firstLine. Users are applied before keys. For existing records, see package transfer. With dryRun nothing is changed.
-//
-// Errors: those of r, state.ErrUnavailable and state.ErrUnknown. Lines are applied while later ones are read, so some may have
-// been applied before an error. It is safe to send all lines again.
-func (s *Service) Import(ctx context.Context, r io.Reader, firstLine int, dryRun bool) (ImportReport, error) {
-	return NewImporter(s, Operator{}).Import(ctx, r, firstLine, dryRun)
-}
-
 // Importer imports in the name of an operator.
 type Importer struct {
 	s  *Service
 	by Operator
 }
 
-// NewImporter returns an Importer whose audit events name by.
-func NewImporter(s *Service, by Operator) Importer { return Importer{s, by} }
+// Importer returns an Importer whose audit events name by.
+func (s *Service) Importer(by Operator) Importer { return Importer{s, by} }
 
 // Import is [Service.Import].
 func (m Importer) Import(ctx context.Context, r io.Reader, firstLine int, dryRun bool) (ImportReport, error) {

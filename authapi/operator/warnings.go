@@ -12,9 +12,9 @@ import (
 
 type warningsKey struct{}
 
-// WithWarnings returns a context in which changes of the cluster of rs pass their warnings to fn.
-func WithWarnings(ctx context.Context, rs *Repairs, fn func(warning string)) context.Context {
-	source := consequence.Source{State: rs.s.state, Settings: rs.s.settings, Clock: rs.s.clock, Limits: rs.s.limits, AllKeys: true}
+// WithWarnings returns a context in which changes of the cluster of s pass their warnings to fn.
+func WithWarnings(ctx context.Context, s *Service, fn func(warning string)) context.Context {
+	source := consequence.Source{State: s.state, Settings: s.settings, Clock: s.clock, Limits: s.limits, AllKeys: true}
 	return cluster.WithWatcher(context.WithValue(ctx, warningsKey{}, fn), source.Watch(nil, fn))
 }
 

@@ -14,18 +14,17 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/internal/testhook"
 	"sluice/raftfsm/state"
 )
 
 // beginExport takes a place for an audit log on its way to a client; end frees it.
 func beginExport(srv *authapi.Server, organization string) (end func(), ok bool) {
-	exports := testhook.Inspect(srv).Exports
+	exports := srv.Exports
 	return func() { exports.End(organization) }, exports.Begin(organization)
 }
 
 // exportsRunning returns how many audit logs are on their way to clients.
-func exportsRunning(srv *authapi.Server) int64 { return testhook.Inspect(srv).Exports.Count().Length }
+func exportsRunning(srv *authapi.Server) int64 { return srv.Exports.Count().Length }
 
 // fill puts n events of an organization into the log.
 func fill(e *apitest.API, org string, n int) {

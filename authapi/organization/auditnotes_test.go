@@ -25,9 +25,9 @@ func TestAudit_OperatorsNotes(t *testing.T) {
 		return e.KeyWith(p.Token, p.Org, apitest.Object{"environment": environment, "scopes": []string{"audit-logs:read"}})
 	}
 	readers := map[string]string{"owner": p.Token, "live key": apitest.SecretOf(auditor("live")), "test key": apitest.SecretOf(auditor("test"))}
-	must(e.Server.RevokeKey(ctx, by, auditor("test")["id"].(string), note))
-	must(e.Server.Sellers().DisableOrganization(ctx, by, p.Org, false, note))
-	must(e.Server.Sellers().EnableOrganization(ctx, by, p.Org, note))
+	must(e.Server.Operator.RevokeKey(ctx, by, auditor("test")["id"].(string), note))
+	must(e.Server.Operator.DisableOrganization(ctx, by, p.Org, false, note))
+	must(e.Server.Operator.EnableOrganization(ctx, by, p.Org, note))
 
 	wantShown := func(how, log string, whole bool) {
 		t.Helper()
@@ -43,7 +43,7 @@ func TestAudit_OperatorsNotes(t *testing.T) {
 	}
 	for _, seller := range []bool{false, true} {
 		if seller {
-			must(e.Server.Sellers().SetSeller(ctx, by, p.Org, true, ""))
+			must(e.Server.Operator.SetSeller(ctx, by, p.Org, true, ""))
 		}
 		for name, credential := range readers {
 			for _, format := range []string{"", "&format=ndjson"} {

@@ -34,7 +34,7 @@ func TestEnvironment_Header(t *testing.T) {
 		c.Auth.Argon2 = apitest.CheapArgon2
 		apitest.TrustLoopback(c)
 	})
-	if err := e.Server.Maintain(t.Context()); err != nil {
+	if err := e.Server.Operator.Maintain(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	p := e.Register()

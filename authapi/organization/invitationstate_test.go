@@ -199,7 +199,7 @@ func TestInvitations_AreListedOnlyIfTheyCanBeAccepted(t *testing.T) {
 				e.Want(e.Send("PATCH", path+"/members/"+admin.ID, owner.Token, object{"role": "member"}), 200, "")
 				ends = !byKey
 			case "disabled":
-				if _, err := e.Server.SetUserDisabled(t.Context(), apitest.Operator, admin.ID, true, ""); err != nil {
+				if _, err := e.Server.Operator.SetUserDisabled(t.Context(), apitest.Operator, admin.ID, true, ""); err != nil {
 					t.Fatal(err)
 				}
 				ends = true

@@ -123,7 +123,7 @@ func TestInviteAddress_ShowsNoAccount(t *testing.T) {
 	e.Want(e.Send("DELETE", sent+"/NOBODY@example.com", owner.Token, nil), 204, "")
 	e.Want(e.Send("DELETE", sent+"/nobody%40example.com", owner.Token, nil), 404, "not_found")
 	e.Want(e.Send("DELETE", sent+"/"+url.QueryEscape(addresses[4]), owner.Token, nil), 204, "")
-	if err := e.Server.Repairs().WithdrawInvitation(t.Context(), apitest.Operator, team, addresses[1], ""); err != nil {
+	if err := e.Server.Operator.WithdrawInvitation(t.Context(), apitest.Operator, team, addresses[1], ""); err != nil {
 		t.Error(err)
 	}
 	wantListed(e, sent, owner.Token, 0)

@@ -80,7 +80,7 @@ func TestKeyCeiling(t *testing.T) {
 		e, p := newCeilings(t, tt.plan, policy.KeyCeiling{ExemptEnvironments: []string{tt.exempt}, ExemptOrganizations: []string{tt.exempt}})
 		_, key := limitedKey(e, p.Token, tt.limit, tt.window)
 		wantPass(e, fmt.Sprintf("%+v", tt), key, tt.want)
-		for _, n := range e.Server.Decisions() {
+		for _, n := range e.Server.Edge.Live().Decisions() {
 			if n.Policy == "api_key" && (int(n.Admitted) != tt.want || n.Admitted+n.Refused != 12) {
 				t.Errorf("%+v: the metrics count %+v", tt, n)
 			}
@@ -99,7 +99,7 @@ func TestKeyCeiling_LaterChanges(t *testing.T) {
 	e.Want(e.Verify("X-API-Key", key), 429, "rate_limit_exceeded") // another window is no fresh start
 
 	setLimit := func(limit, window int64) error {
-		_, err := e.Server.SetKeyLimit(t.Context(), operator.Operator{}, id, organization.RateLimitBody{Limit: limit, WindowSeconds: window}, "")
+		_, err := e.Server.Operator.SetKeyLimit(t.Context(), operator.Operator{}, id, organization.RateLimitBody{Limit: limit, WindowSeconds: window}, "")
 		return err
 	}
 	if setLimit(9, 0) == nil || setLimit(-1, 60) == nil {
@@ -155,7 +155,7 @@ func TestKeyCeiling_OldKeysKeepTheirLimit(t *testing.T) {
 	var listed []string
 	query := url.Values{"above_plan": {"true"}, "limit": {"1"}}
 	for range 5 {
-		page, err := e.Server.ListKeys(query.Get)
+		page, err := e.Server.Operator.ListKeys(query.Get)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -119,7 +119,7 @@ func TestKeyFields_Switch(t *testing.T) {
 	e.WantKeys("enabled", 200, all...)
 
 	operate := func(enabled bool) {
-		if _, err := e.Server.SetKeyEnabled(t.Context(), operator.Operator{}, f.Key["id"].(string), enabled, ""); err != nil {
+		if _, err := e.Server.Operator.SetKeyEnabled(t.Context(), operator.Operator{}, f.Key["id"].(string), enabled, ""); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -127,7 +127,7 @@ func TestKeyFields_Switch(t *testing.T) {
 	apitest.WantFields(t, e.PatchKey(p.Token, f.Key, object{"enabled": false}), object{"disabled_by": "operator"})
 	e.Want(e.Send("PATCH", apitest.PathOf(f.Key), p.Token, object{"enabled": true}), 403, "forbidden")
 	e.Want(e.Send("DELETE", apitest.PathOf(f.Key)+"?keep_children=true", p.Token, nil), 403, "forbidden")
-	if _, err := e.Server.SetKeyEnabled(t.Context(), operator.Operator{}, f.Child["id"].(string), true, ""); err == nil {
+	if _, err := e.Server.Operator.SetKeyEnabled(t.Context(), operator.Operator{}, f.Child["id"].(string), true, ""); err == nil {
 		t.Error("an operator was told that a key is enabled, although its maker is not")
 	}
 	e.WantKeys("disabled by an operator", 401, all...)
@@ -174,7 +174,7 @@ func TestKeyFields_NetworksAndHeaders(t *testing.T) {
 		}
 		for _, source := range []netip.Addr{{}, netip.MustParseAddr("192.0.2.1")} {
 			d := edge.Description{Method: "GET", Host: "a", Path: "/", Source: source, Headers: []web.HeaderPair{{Name: "authorization", Value: "Bearer " + secret}}}
-			if got := e.Server.CheckDescribed(&d); !bytes.Contains(got.Body, []byte("network_not_allowed")) {
+			if got := e.Server.Edge.CheckDescribed(&d); !bytes.Contains(got.Body, []byte("network_not_allowed")) {
 				t.Errorf("described from %v: %s", source, got.Body)
 			}
 		}
@@ -298,7 +298,7 @@ func TestKeyFields_Organizations(t *testing.T) {
 	apitest.WantFields(t, e.Send("GET", at, q.Token, nil).Object(t), object{"role": "owner", "metadata": body["metadata"]})
 	e.Want(e.Send("PATCH", at, q.Token, object{"metadata": nil}), 200, "")
 	apitest.WantFields(t, e.Send("GET", at, q.Token, nil).Object(t), object{"name": "New", "metadata": object{}})
-	if _, err := e.Server.SetUserDisabled(t.Context(), operator.Operator{}, q.ID, true, ""); err != nil {
+	if _, err := e.Server.Operator.SetUserDisabled(t.Context(), operator.Operator{}, q.ID, true, ""); err != nil {
 		t.Fatal(err)
 	}
 	e.Want(e.Send("POST", path, apitest.SecretOf(key), body), 404, "not_found")

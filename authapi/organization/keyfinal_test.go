@@ -80,7 +80,7 @@ func (h *revocationHistory) revoke(k *modelKey) {
 	case way == 1:
 		h.Import(object{"type": "api_key", "name": "k", "organization_id": h.org.ID, "key": k.object["key"], "revoked_at": longAgo})
 	default:
-		_, err := h.Server.RevokeKey(h.T.Context(), apitest.Operator, k.backup.ID, "")
+		_, err := h.Server.Operator.RevokeKey(h.T.Context(), apitest.Operator, k.backup.ID, "")
 		if (err != nil) != (k.single || k.final) {
 			h.T.Fatalf("the revocation returns %v after %q", err, h.steps)
 		}
@@ -216,7 +216,7 @@ func (h *revocationHistory) importOrg(*modelKey) {
 
 func (h *revocationHistory) check() {
 	for i, k := range h.keys {
-		shown, err := h.Server.FindKey(k.backup.ID)
+		shown, err := h.Server.Operator.FindKey(k.backup.ID)
 		if err != nil {
 			h.T.Fatal(err)
 		}
@@ -276,7 +276,7 @@ func TestReinstateAll_TellsRunsApart(t *testing.T) {
 	})
 	for range 4 {
 		keys = append(keys, []object{e.KeyWith(p.Token, p.Org, nil), e.KeyWith(p.Token, p.Org, nil)})
-		done, err := e.Server.RevokeKeys(t.Context(), apitest.Operator, p.Org, "leak")
+		done, err := e.Server.Operator.RevokeKeys(t.Context(), apitest.Operator, p.Org, "leak")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -312,7 +312,7 @@ func TestRevokeDeletedKey_CanKeepItsDescendants(t *testing.T) {
 		e.Want(e.Send("DELETE", apitest.PathOf(maker)+query, p.Token, nil), 404, "not_found")
 		importRows(e, state.BackupRow{Key: backup, Named: true})
 		e.WantKeys("revoked during the deletion", 401, maker)
-		if shown, err := e.Server.FindKey(child["id"].(string)); shown.State != want || err != nil {
+		if shown, err := e.Server.Operator.FindKey(child["id"].(string)); shown.State != want || err != nil {
 			t.Errorf("with %q, the descendant is %s, %v; want %s", query, shown.State, err, want)
 		}
 	}
@@ -351,7 +351,7 @@ func importRows(e *apitest.API, rows ...state.BackupRow) {
 	if err := operator.WriteBackupLines(&lines, rows); err != nil {
 		e.T.Fatal(err)
 	}
-	if _, err := e.Server.Import(e.T.Context(), &lines, 1, false); err != nil {
+	if _, err := e.Server.Operator.Importer(operator.Operator{}).Import(e.T.Context(), &lines, 1, false); err != nil {
 		e.T.Fatal(err)
 	}
 }
@@ -359,7 +359,7 @@ func importRows(e *apitest.API, rows ...state.BackupRow) {
 // listedRuns wants a time refused because it covers several runs. It returns what follows --since in each listed command.
 func listedRuns(e *apitest.API, org, since string) (listed []string) {
 	e.T.Helper()
-	done, err := e.Server.Repairs().ReinstateKeys(e.T.Context(), apitest.Operator, org, since, "")
+	done, err := e.Server.Operator.ReinstateKeys(e.T.Context(), apitest.Operator, org, since, "")
 	p, ok := errors.AsType[*web.Problem](err)
 	if !ok || p.Status != 409 {
 		e.T.Fatalf("reinstating returns %+v, %v; want a 409", done, err)

@@ -185,14 +185,14 @@ func TestKeyState_AgreesWithRequests(t *testing.T) {
 		{e.KeyWith(maker.Token, p.Org, nil), "disabled", 401},
 	}
 	e.Want(e.Send("PATCH", apitest.OrganizationsPath+p.Org+"/owners/a", p.Token, object{"enabled": false}), 200, "")
-	if _, err := e.Server.SetUserDisabled(t.Context(), apitest.Operator, maker.Name, true, ""); err != nil {
+	if _, err := e.Server.Operator.SetUserDisabled(t.Context(), apitest.Operator, maker.Name, true, ""); err != nil {
 		t.Fatal(err)
 	}
 	e.Clock.Advance(2 * time.Second)
 	for _, c := range cases {
 		e.WantKeys(c.state, c.status, c.key)
 		apitest.WantFields(t, e.Send("GET", apitest.PathOf(c.key), p.Token, nil).Object(t), object{"state": c.state})
-		if shown, err := e.Server.FindKey(c.key["id"].(string)); err != nil || shown.State != c.state {
+		if shown, err := e.Server.Operator.FindKey(c.key["id"].(string)); err != nil || shown.State != c.state {
 			t.Errorf("an operator sees %q, %v; want %s", shown.State, err, c.state)
 		}
 	}

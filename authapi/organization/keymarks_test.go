@@ -93,7 +93,7 @@ func checkBinding(e *apitest.API, p apitest.Person, key object, name string, bin
 	if got := shows(e.KeyWith(secret, p.Org, nil), field); got != binds {
 		t.Errorf("a new key inherits the value: %t, want %t: see newKey in apikeys.go", got, binds)
 	}
-	report, err := e.Server.CheckCredential(secret)
+	report, err := e.Server.Edge.CheckCredential(secret)
 	var reported object
 	if err != nil || json.Unmarshal([]byte(apitest.Encode(report)), &reported) != nil {
 		t.Fatalf("the check of the credential fails: %v", err)

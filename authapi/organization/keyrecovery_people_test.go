@@ -144,16 +144,16 @@ func (h *leakHistory) changePassword() {
 // takeAccountBack takes the first steps of "After a break-in" in the manual's page on accounts, while the thief goes on.
 func (h *leakHistory) takeAccountBack() {
 	ctx := h.T.Context()
-	mailed, err := h.Server.IssueResetCode(ctx, apitest.Operator, h.admin.Name)
+	mailed, err := h.Server.Operator.IssueResetCode(ctx, apitest.Operator, h.admin.Name)
 	if err != nil {
 		h.T.Fatal(err)
 	}
 	h.resetCode = mailed.Code // the thief has read the mail
 
 	made := h.resetAccount()
-	if shown, _ := h.Server.FindUser(h.admin.Name); shown.Email == thiefsAddress {
+	if shown, _ := h.Server.Operator.FindUser(h.admin.Name); shown.Email == thiefsAddress {
 		h.moves.add("address")
-		if _, err := h.Server.Repairs().SetEmail(ctx, apitest.Operator, h.admin.Name, h.admin.Email); err != nil {
+		if _, err := h.Server.Operator.SetEmail(ctx, apitest.Operator, h.admin.Name, h.admin.Email); err != nil {
 			h.T.Fatal(err)
 		}
 		made = h.resetAccount()
@@ -162,13 +162,13 @@ func (h *leakHistory) takeAccountBack() {
 	login := object{"username": h.admin.Name, "password": made.Password, "new_password": ownersPassword}
 	h.admin.Token, _ = h.SpeaksFor(h.Send("POST", loginPath, "", login), h.admin.Org)
 	h.thiefsStep()
-	if _, err := h.Server.Repairs().TransferOrganization(ctx, apitest.Operator, h.org, h.admin.Name, ""); err != nil {
+	if _, err := h.Server.Operator.TransferOrganization(ctx, apitest.Operator, h.org, h.admin.Name, ""); err != nil {
 		h.T.Fatal(err)
 	}
 }
 
 func (h *leakHistory) resetAccount() operator.OneTimePassword {
-	made, err := h.Server.ResetPassword(h.T.Context(), apitest.Operator, h.admin.Name, account.Cleanup{Identities: true, SecondFactor: true})
+	made, err := h.Server.Operator.ResetPassword(h.T.Context(), apitest.Operator, h.admin.Name, account.Cleanup{Identities: true, SecondFactor: true})
 	if err != nil {
 		h.T.Fatal(err)
 	}

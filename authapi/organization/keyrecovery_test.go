@@ -211,7 +211,7 @@ func (h *leakHistory) followManual(leaked *heldKey, before time.Time) {
 func (h *leakHistory) mistake(meanwhile func()) {
 	h.Clock.Advance(time.Second)
 	key := object{"id": pick(h, h.stolen[0].key, pick(h, h.keys...)).id}
-	if shown, _ := h.Server.FindKey(key["id"].(string)); shown.RevokedAt == nil && h.rand.IntN(3) == 0 {
+	if shown, _ := h.Server.Operator.FindKey(key["id"].(string)); shown.RevokedAt == nil && h.rand.IntN(3) == 0 {
 		revokeOne(h.API, key)
 		meanwhile()
 		reinstate(h.API, key)

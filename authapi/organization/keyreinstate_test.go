@@ -20,7 +20,7 @@ const undoPeriod = state.UndoMillis * time.Millisecond
 
 func revokeOne(e *apitest.API, key object) operator.Key {
 	e.T.Helper()
-	revoked, err := e.Server.RevokeKey(e.T.Context(), apitest.Operator, key["id"].(string), "")
+	revoked, err := e.Server.Operator.RevokeKey(e.T.Context(), apitest.Operator, key["id"].(string), "")
 	if err != nil {
 		e.T.Fatal(err)
 	}
@@ -30,7 +30,7 @@ func revokeOne(e *apitest.API, key object) operator.Key {
 // revokeAll returns the time that undoes it.
 func revokeAll(e *apitest.API, org string) (since string) {
 	e.T.Helper()
-	done, err := e.Server.RevokeKeys(e.T.Context(), apitest.Operator, org, "")
+	done, err := e.Server.Operator.RevokeKeys(e.T.Context(), apitest.Operator, org, "")
 	if err != nil {
 		e.T.Fatal(err)
 	}
@@ -40,7 +40,7 @@ func revokeAll(e *apitest.API, org string) (since string) {
 // reinstate returns the text of the refusal, or "".
 func reinstate(e *apitest.API, key object) (refusal string) {
 	e.T.Helper()
-	_, err := e.Server.Repairs().ReinstateKey(e.T.Context(), apitest.Operator, key["id"].(string), "")
+	_, err := e.Server.Operator.ReinstateKey(e.T.Context(), apitest.Operator, key["id"].(string), "")
 	if p, ok := errors.AsType[*web.Problem](err); ok && p.Status == 409 {
 		return p.Detail
 	}
@@ -67,7 +67,7 @@ func wantFinal(e *apitest.API, key object, reason string) {
 
 func reinstateAll(e *apitest.API, org, since string) operator.ReinstatedKeys {
 	e.T.Helper()
-	done, err := e.Server.Repairs().ReinstateKeys(e.T.Context(), apitest.Operator, org, since, "")
+	done, err := e.Server.Operator.ReinstateKeys(e.T.Context(), apitest.Operator, org, since, "")
 	if err != nil {
 		e.T.Fatal(err)
 	}
@@ -97,7 +97,7 @@ func propose(e *apitest.API, cmd state.Command) state.Result {
 
 func recoverAccount(e *apitest.API, p apitest.Person) {
 	e.T.Helper()
-	if _, err := e.Server.ResetPassword(e.T.Context(), apitest.Operator, p.Name, account.Cleanup{APIKeys: true}); err != nil {
+	if _, err := e.Server.Operator.ResetPassword(e.T.Context(), apitest.Operator, p.Name, account.Cleanup{APIKeys: true}); err != nil {
 		e.T.Fatal(err)
 	}
 }
@@ -184,7 +184,7 @@ func TestReinstate_NotAfterTheDeletionOfTheUser(t *testing.T) {
 	since := revokeAll(e, p.Org)
 	propose(e, state.DeleteUser{UserID: p.ID, Operator: true, At: e.Clock.Now().UnixMilli()})
 	wantFinal(e, key, "organization was deleted")
-	if _, err := e.Server.Repairs().ReinstateKeys(t.Context(), apitest.Operator, p.Org, since, ""); err == nil {
+	if _, err := e.Server.Operator.ReinstateKeys(t.Context(), apitest.Operator, p.Org, since, ""); err == nil {
 		t.Error("reinstating the keys of a deleted organization is accepted")
 	}
 }
@@ -345,7 +345,7 @@ func TestReinstateAll_TakesOnlyItsRevocation(t *testing.T) {
 	e.WantKeys("revoked earlier", 401, earlier)
 	e.WantKeys("reinstated", 200, key, imported)
 	wantCounted(e, p.Org, 1) // imported keys take no place
-	if _, err := e.Server.Repairs().ReinstateKeys(t.Context(), apitest.Operator, p.Org, "", ""); err == nil {
+	if _, err := e.Server.Operator.ReinstateKeys(t.Context(), apitest.Operator, p.Org, "", ""); err == nil {
 		t.Error("an empty time is accepted")
 	}
 }
@@ -431,7 +431,7 @@ func TestReinstate_KeepsTheCounts(t *testing.T) {
 			keys = append(keys, e.KeyWith(apitest.SecretOf(maker), p.Org, fields))
 		}
 		descendants := func(key object) int64 {
-			shown, _ := e.Server.FindKey(key["id"].(string))
+			shown, _ := e.Server.Operator.FindKey(key["id"].(string))
 			return shown.Descendants
 		}
 		want := map[any]int64{}
@@ -451,7 +451,7 @@ func TestReinstate_KeepsTheCounts(t *testing.T) {
 			}
 			var working int64
 			for _, key := range keys {
-				if shown, _ := e.Server.FindKey(key["id"].(string)); shown.State == state.KeyEnabled {
+				if shown, _ := e.Server.Operator.FindKey(key["id"].(string)); shown.State == state.KeyEnabled {
 					working++
 				}
 			}

@@ -49,7 +49,7 @@ func TestRevokedKey_OnlyDisablesCustomersKeys(t *testing.T) {
 			e.Want(e.Send("DELETE", apitest.PathOf(key), p.Token, nil), 204, "")
 		},
 		"operator": func(e *apitest.API, _ apitest.Person, key object) {
-			if _, err := e.Server.RevokeKey(e.T.Context(), apitest.Operator, key["id"].(string), ""); err != nil {
+			if _, err := e.Server.Operator.RevokeKey(e.T.Context(), apitest.Operator, key["id"].(string), ""); err != nil {
 				e.T.Fatal(err)
 			}
 		},
@@ -174,14 +174,14 @@ func TestRestoreKeys_Refusals(t *testing.T) {
 		if disabled == "a key in between" {
 			off = f.Child
 		}
-		if _, err := e.Server.SetKeyEnabled(t.Context(), operator.Operator{}, off["id"].(string), false, ""); err != nil {
+		if _, err := e.Server.Operator.SetKeyEnabled(t.Context(), operator.Operator{}, off["id"].(string), false, ""); err != nil {
 			t.Fatal(err)
 		}
 		reportLeak(e, f.Key)
 		e.Want(e.Send("PATCH", apitest.PathOf(key), p.Token, object{"enabled": true}), 403, "forbidden")
 		e.Send("POST", restorePath, p.Token, object{"key_id": f.Key["id"], "before": before})
 		e.WantKeys("an operator disabled "+disabled, 401, key)
-		if _, err := e.Server.SetKeyEnabled(t.Context(), operator.Operator{}, key["id"].(string), true, ""); err != nil {
+		if _, err := e.Server.Operator.SetKeyEnabled(t.Context(), operator.Operator{}, key["id"].(string), true, ""); err != nil {
 			t.Fatal(err)
 		}
 		e.WantKeys("enabled by an operator", 200, key)
@@ -205,7 +205,7 @@ func TestRestoreKeys_RefusesAFutureTime(t *testing.T) {
 	reportLeak(e, leaked)
 	future := e.Clock.Now().Add(time.Minute).Format(time.RFC3339)
 	e.Want(e.Send("POST", restorePath, p.Token, object{"key_id": leaked["id"], "before": future}), 422, "invalid_input")
-	if done, err := e.Server.RestoreKeys(t.Context(), apitest.Operator, leaked["id"].(string), future); err == nil {
+	if done, err := e.Server.Operator.RestoreKeys(t.Context(), apitest.Operator, leaked["id"].(string), future); err == nil {
 		t.Errorf("an operator restored %d keys, want a refusal", done.Restored)
 	}
 	e.WantKeys("the thief's key", 401, thiefs)

@@ -30,7 +30,7 @@ func TestRotateKey_Expired(t *testing.T) {
 	if again := rotate("Idempotency-Key", "in time"); again.Body != first.Body {
 		t.Errorf("the repetition got %s, want %s", again.Body, first.Body)
 	}
-	_, err := e.Server.RotateKey(t.Context(), operator.Operator{}, key["id"].(string), 0, "")
+	_, err := e.Server.Operator.RotateKey(t.Context(), operator.Operator{}, key["id"].(string), 0, "")
 	if err == nil || !strings.Contains(err.Error(), "expires_at") {
 		t.Errorf("the operator got %v, want a refusal that names expires_at", err)
 	}

@@ -143,7 +143,7 @@ func TestCustomersKeys_LeaveARaisedLimitBehind(t *testing.T) {
 	e, p := newCeilings(t, "free", policy.KeyCeiling{})
 	key := e.KeyWith(p.Token, "org_1", object{"owner": "a"})
 	child := e.KeyWith(apitest.SecretOf(key), "org_1", nil)
-	if _, err := e.Server.SetKeyLimit(t.Context(), apitest.Operator, key["id"].(string), organization.RateLimitBody{Limit: 9, WindowSeconds: 60}, ""); err != nil {
+	if _, err := e.Server.Operator.SetKeyLimit(t.Context(), apitest.Operator, key["id"].(string), organization.RateLimitBody{Limit: 9, WindowSeconds: 60}, ""); err != nil {
 		t.Fatal(err)
 	}
 	wantPass(e, "with its maker", apitest.SecretOf(child), 9)

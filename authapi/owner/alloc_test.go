@@ -36,7 +36,7 @@ func hotCheck(tb testing.TB, text string) *apitest.Hot {
 		if err := json.Unmarshal([]byte(text), &fields); err != nil {
 			tb.Fatal(err)
 		}
-		if _, err := srv.Sellers().UpdateOwner(tb.Context(), apitest.Operator, key.OrganizationID, key.Owner, &fields, ""); err != nil {
+		if _, err := srv.Operator.UpdateOwner(tb.Context(), apitest.Operator, key.OrganizationID, key.Owner, &fields, ""); err != nil {
 			tb.Fatal(err)
 		}
 	}

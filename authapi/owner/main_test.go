@@ -41,7 +41,7 @@ func openShopWith(t *testing.T, configure func(*authapi.Config)) *shop {
 
 func (s *shop) setSeller(org string, seller bool) {
 	s.T.Helper()
-	if _, err := s.Server.Sellers().SetSeller(s.T.Context(), apitest.Operator, org, seller, ""); err != nil {
+	if _, err := s.Server.Operator.SetSeller(s.T.Context(), apitest.Operator, org, seller, ""); err != nil {
 		s.T.Fatal(err)
 	}
 }

@@ -46,7 +46,7 @@ func TestOrganization_Overrides(t *testing.T) {
 	s := openShop(t)
 	s.Want(s.VerifyBearer(s.backend), 200, "")
 	s.Want(s.VerifyBearer(s.ada.Token), 200, "")
-	if _, err := s.Server.Sellers().SetOverrides(t.Context(), apitest.Operator, s.ada.Org, []owner.Override{{Policy: "all", Limit: new(int64(5))}}, ""); err != nil {
+	if _, err := s.Server.Operator.SetOverrides(t.Context(), apitest.Operator, s.ada.Org, []owner.Override{{Policy: "all", Limit: new(int64(5))}}, ""); err != nil {
 		t.Fatal(err)
 	}
 	s.wantPasses(s.backend, 3)

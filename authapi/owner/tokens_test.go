@@ -92,7 +92,7 @@ func TestIssuersToken_EndsWithItsSeller(t *testing.T) {
 	t.Parallel()
 	s, i := openTokenShop(t)
 	s.PutKey(func(k *state.APIKey) { k.Owner = "acme" })
-	token, sellers := i.Token(nil), s.Server.Sellers()
+	token, sellers := i.Token(nil), s.Server.Operator
 	s.Want(s.VerifyBearer(token), 200, "")
 	if _, err := sellers.DisableOrganization(t.Context(), apitest.Operator, "org_1", false, ""); err != nil {
 		t.Fatal(err)

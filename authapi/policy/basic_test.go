@@ -129,7 +129,7 @@ func TestNoBasicLimit_KeepsOwnLimits(t *testing.T) {
 			k.OrganizationID, k.RateLimit, k.RateWindow, k.RateCapped = org, test.limit, test.window, test.capped
 			id = k.ID
 		})
-		s, err := e.Server.Subject(id)
+		s, err := e.Server.Operator.Subject(id)
 		listed := slices.ContainsFunc(s.Buckets, func(b policy.SubjectBucket) bool { return b.Policy == "api_key.own" })
 		if want := strings.Contains(test.tiles, "api_key.own"); err != nil || listed != want {
 			t.Errorf("%s: the key's buckets are %+v, %v, want api_key.own among them: %v", test.tiles, s.Buckets, err, want)

@@ -194,7 +194,7 @@ func TestShadow_QuotasWaitTogether(t *testing.T) {
 	for range requests {
 		e.Want(e.VerifyBearer(e.PutKey(nil, "events:read")), 200, "")
 	}
-	apitest.Eventually(t, "all shadow charges are admitted", func() bool { return e.Server.ShadowCounts()[0].Admitted == requests })
+	apitest.Eventually(t, "all shadow charges are admitted", func() bool { return e.Server.Edge.Live().ShadowCounts()[0].Admitted == requests })
 }
 
 func TestRefusal_SaysWhy(t *testing.T) {
@@ -224,7 +224,7 @@ func TestRefusal_SaysWhy(t *testing.T) {
 		if reset := a.Header.Get("X-RateLimit-Reset"); reset != strconv.FormatInt(apitest.Epoch.Unix()+1, 10) || a.Header.Get("Retry-After") != "1" {
 			t.Errorf("%s: %v, want a reset in one second", detail, a.Header)
 		}
-		note := e.Server.Refusals(refusal.Filter{Request: a.Header.Get("X-Request-Id")})
+		note := e.Server.Edge.Refusals().Find(refusal.Filter{Request: a.Header.Get("X-Request-Id")})
 		if len(note) != 1 || !strings.Contains(note[0].Detail, detail) || note[0].Quota.IsZero() {
 			t.Errorf("remembered %+v, want %q and the quota", note, detail)
 		}

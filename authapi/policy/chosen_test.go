@@ -189,15 +189,15 @@ func TestChosen_Explained(t *testing.T) {
 		id := refused.Header.Get("X-Request-Id")
 		e.Want(e.Do("PUT", "/", ""), 401, "")
 
-		s, err := e.Server.Subject(subject)
+		s, err := e.Server.Operator.Subject(subject)
 		if err != nil || len(s.Buckets) != 1 || strings.Contains(s.ID, "3cret") {
 			t.Fatalf("%s names %+v, %v, want one bucket and no secret", subject, s, err)
 		}
-		found, err := e.Server.FindSubjects(t.Context(), id)
+		found, err := e.Server.Explain.Find(t.Context(), id)
 		if err != nil || len(found) != 1 || found[0].Subject.Buckets[0].Bucket != s.Buckets[0].Bucket {
 			t.Errorf("the refused request names %+v, %v, want the bucket of %s", found, err, subject)
 		}
-		why, err := e.Server.Why(t.Context(), explain.Question{Subject: subject}, "")
+		why, err := e.Server.Explain.ForOperator(t.Context(), explain.Question{Subject: subject}, "")
 		if err != nil || len(why.Refusals) == 0 {
 			t.Fatalf("why %s: got %+v, %v, want its refusals", subject, why, err)
 		}

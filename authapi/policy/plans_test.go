@@ -79,7 +79,7 @@ func TestRulePlans_WebSocketEndsWithThePlan(t *testing.T) {
 	})
 	e.PutOrganization("org_1", "pro")
 	conn := e.MustSocket(e.PutKey(nil, "*"))
-	if _, err := e.Server.SetPlan(t.Context(), operator.Operator{}, "org_1", ""); err != nil {
+	if _, err := e.Server.Operator.SetPlan(t.Context(), operator.Operator{}, "org_1", ""); err != nil {
 		t.Fatal(err)
 	}
 	apitest.WantEnd(t, conn, "without the plan")

@@ -14,7 +14,6 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/internal/testhook"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/limiter"
@@ -220,7 +219,7 @@ func TestShadow_IsCountedAndNeverEnforced(t *testing.T) {
 			}
 			want := policy.ShadowCount{Policy: "trial", Admitted: 3, Refused: 5}
 			apitest.WaitFor(t, func() error {
-				if got := e.Server.ShadowCounts(); !slices.Equal(got, []policy.ShadowCount{want}) {
+				if got := e.Server.Edge.Live().ShadowCounts(); !slices.Equal(got, []policy.ShadowCount{want}) {
 					return fmt.Errorf("counts %+v, want %+v", got, want)
 				}
 				return nil
@@ -232,11 +231,11 @@ func TestShadow_IsCountedAndNeverEnforced(t *testing.T) {
 			if strings.Contains(a.Body, "trial") {
 				t.Errorf("body %s", a.Body)
 			}
-			if got := e.Server.ShadowCounts(); !slices.Equal(got, []policy.ShadowCount{want}) {
+			if got := e.Server.Edge.Live().ShadowCounts(); !slices.Equal(got, []policy.ShadowCount{want}) {
 				t.Errorf("counts after a refusal %+v, want %+v", got, want)
 			}
-			testhook.Inspect(e.Server).Shadows.Report()
-			testhook.Inspect(e.Server).Shadows.Report()
+			e.Server.Shadows.Report()
+			e.Server.Shadows.Report()
 			if got := log.String(); strings.Count(got, "shadow policy would have refused") != 1 || !strings.Contains(got, "policy=trial requests=5") || strings.Contains(got, "key_") || strings.Contains(got, key) {
 				t.Errorf("log:\n%s\nwant one line of 5 requests that names no client", got)
 			}
@@ -332,7 +331,7 @@ func TestPolicies_OverTheLimiter(t *testing.T) {
 	if !strings.Contains(a.Body, `"violated-policies":["day"]`) {
 		t.Errorf("body %s", a.Body)
 	}
-	if got, want := e.Server.ShadowCounts(), []policy.ShadowCount{{Policy: "trial", Admitted: 7, Refused: 2}}; !slices.Equal(got, want) {
+	if got, want := e.Server.Edge.Live().ShadowCounts(), []policy.ShadowCount{{Policy: "trial", Admitted: 7, Refused: 2}}; !slices.Equal(got, want) {
 		t.Errorf("shadow counts %+v, want %+v", got, want)
 	}
 }

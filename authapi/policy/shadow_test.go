@@ -41,11 +41,11 @@ func TestShadow_WaitsOfOneCustomerHoldUpNoOther(t *testing.T) {
 	for range 1100 {
 		e.Want(e.VerifyBearer(e.PutKey(nil, "events:read")), 200, "")
 	}
-	dropped := e.Server.ShadowCounts()[0].Undecided
+	dropped := e.Server.Edge.Live().ShadowCounts()[0].Undecided
 	e.PutOrganization("org_2", "")
 	e.Want(e.VerifyBearer(e.PutKey(func(k *state.APIKey) { k.OrganizationID = "org_2" }, "events:read")), 200, "")
-	apitest.Eventually(t, "the other customer's decision", func() bool { return e.Server.ShadowCounts()[0].Admitted == 1 })
-	if now := e.Server.ShadowCounts()[0].Undecided; dropped == 0 || now != dropped {
+	apitest.Eventually(t, "the other customer's decision", func() bool { return e.Server.Edge.Live().ShadowCounts()[0].Admitted == 1 })
+	if now := e.Server.Edge.Live().ShadowCounts()[0].Undecided; dropped == 0 || now != dropped {
 		t.Errorf("%d decisions of the flood are dropped, and %d in all; want some of the flood and no other", dropped, now)
 	}
 }
@@ -74,14 +74,14 @@ func TestShadow_TheRecordNamesWhoWouldRefuse(t *testing.T) {
 		e.Want(a, 200, "")
 		var records []requestlog.Record
 		apitest.Eventually(t, "the record", func() bool {
-			records = e.Server.RequestLog().Find(requestlog.Filter{Request: a.Header.Get("X-Request-Id")}, "", 1).Records
+			records = e.Server.Edge.RequestLog().Find(requestlog.Filter{Request: a.Header.Get("X-Request-Id")}, "", 1).Records
 			return len(records) == 1
 		})
 		if r := records[0]; !slices.Equal(r.ShadowRefusedBy, want) || r.RefusedBy != nil || r.Code != "" {
 			t.Errorf("request %d of a key: got %+v, want only the shadow refusals %q", sent[i], r, want)
 		}
 	}
-	if got := e.Server.Refusals(refusal.Filter{Mistakes: true}); len(got) > 0 {
+	if got := e.Server.Edge.Refusals().Find(refusal.Filter{Mistakes: true}); len(got) > 0 {
 		t.Errorf("got the refusals %+v, want none", got)
 	}
 }

@@ -22,7 +22,7 @@ func (s *shop) wantMonth(limit int64, source string) {
 	s.T.Helper()
 	apitest.WantFields(s.T, last(s.usage("")["quotas"]), object{"policy": "month", "limit": float64(limit)})
 	for _, text := range []string{"owner:org_1:acme", s.key} {
-		subject, err := s.Server.Subject(text)
+		subject, err := s.Server.Operator.Subject(text)
 		if !slices.ContainsFunc(subject.Buckets, func(b policy.SubjectBucket) bool {
 			return b.Policy == "month" && b.Rule.Limit == limit && b.Source == source
 		}) {

@@ -230,7 +230,7 @@ func TestWhen_ValuesAreNamed(t *testing.T) {
 			t.Fatalf("got %d, want %d", a.Status, status)
 		}
 	}
-	answer, err := e.Server.Why(t.Context(), explain.Question{Subject: id}, "")
+	answer, err := e.Server.Explain.ForOperator(t.Context(), explain.Question{Subject: id}, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -238,7 +238,7 @@ func TestWhen_ValuesAreNamed(t *testing.T) {
 	if answer.Refusals[0].Values != want {
 		t.Errorf("got %s, want %s", answer.Refusals[0].Values, want)
 	}
-	answer, err = e.Server.Why(t.Context(), explain.Question{Subject: answer.Refusals[0].RequestID}, "")
+	answer, err = e.Server.Explain.ForOperator(t.Context(), explain.Question{Subject: answer.Refusals[0].RequestID}, "")
 	if text, _ := json.Marshal(answer); err != nil || !strings.HasPrefix(answer.Requests[0].Values, want+" header:cookie=#") || strings.Contains(string(text), "s3cret") {
 		t.Errorf("got %s, %v; want a record with the model, and a hash of the cookie", text, err)
 	}

@@ -33,7 +33,7 @@ func openShopWith(t *testing.T, configure func(*authapi.Config)) *shop {
 	})}
 	s.ada = s.Register()
 	s.backend = s.key(object{"scopes": []string{"balances:*", "tokens:introspect"}})
-	if _, err := s.Server.Sellers().SetSeller(t.Context(), apitest.Operator, s.ada.Org, true, ""); err != nil {
+	if _, err := s.Server.Operator.SetSeller(t.Context(), apitest.Operator, s.ada.Org, true, ""); err != nil {
 		t.Fatal(err)
 	}
 	return s

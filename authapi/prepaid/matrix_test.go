@@ -94,7 +94,7 @@ func TestMatrix_NoKeyChangesItsOwnBalance(t *testing.T) {
 func TestMatrix_NoOrganizationChangesItsOwnBalance(t *testing.T) {
 	t.Parallel()
 	s := openShop(t, policy.ByOrganization)
-	b, err := s.Server.Balances().Create(t.Context(), apitest.Operator, &prepaid.NewBalance{OrganizationID: s.ada.Org, Policy: "credits"}, "")
+	b, err := s.Server.Balances.Create(t.Context(), apitest.Operator, &prepaid.NewBalance{OrganizationID: s.ada.Org, Policy: "credits"}, "")
 	if err != nil {
 		t.Fatal(err)
 	}

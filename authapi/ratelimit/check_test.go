@@ -476,7 +476,7 @@ func TestCheck_ChargeAfter(t *testing.T) {
 			t.Errorf("%s, a look: %v, want a wait of more than two days", name, got)
 		}
 	}
-	s, err := e.Server.Subject("check:org_1:k")
+	s, err := e.Server.Operator.Subject("check:org_1:k")
 	if err != nil || len(s.Buckets) != 4 {
 		t.Fatalf("%+v, %v; want three buckets in debt and that of the named policy", s, err)
 	}

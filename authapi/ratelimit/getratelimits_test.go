@@ -18,7 +18,6 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/gubernatorpb"
-	"sluice/authapi/internal/testhook"
 	"sluice/authapi/ratelimit"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
@@ -33,7 +32,7 @@ func answerGubernator(srv *authapi.Server, body []byte) (status int, answer []by
 	req.SetBody(body)
 	var ctx fasthttp.RequestCtx
 	ctx.Init(&req, nil, nil)
-	testhook.Inspect(srv).Gubernator(&ctx)
+	srv.Checks.NewGubernatorServer().Handler(&ctx)
 	return ctx.Response.StatusCode(), ctx.Response.Body()
 }
 
@@ -431,7 +430,7 @@ func TestGetRateLimits_ResetsOfOthers(t *testing.T) {
 			t.Errorf("another customer's reset: %+v", r)
 		}
 	}
-	resp, err := e.Server.GetRateLimits(t.Context(), "", &gubernatorpb.GetRateLimitsReq{Requests: []*gubernatorpb.RateLimitReq{
+	resp, err := e.Server.Checks.GetRateLimits(t.Context(), "", &gubernatorpb.GetRateLimitsReq{Requests: []*gubernatorpb.RateLimitReq{
 		{Name: "n", UniqueKey: "k", Limit: 10, Duration: 60_000, Behavior: gubernatorpb.Behavior_RESET_REMAINING},
 	}})
 	if err != nil || resp.GetResponses()[0].GetError() != "" {

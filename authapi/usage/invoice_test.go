@@ -25,7 +25,7 @@ func read(u *apitest.Metered, text string) *usage.Report {
 	query, _ := url.ParseQuery(text)
 	var rows []usage.Row
 	for {
-		r, _, err := u.Server.Usage().Report(u.T.Context(), usage.Request{Organization: u.Ada.Org, Query: query.Get, Has: query.Has})
+		r, _, err := u.Server.Usage.Report(u.T.Context(), usage.Request{Organization: u.Ada.Org, Query: query.Get, Has: query.Has})
 		if err != nil {
 			u.T.Fatalf("%s: %v", text, err)
 		}
@@ -97,7 +97,7 @@ func TestUsage_Unstated(t *testing.T) {
 		if len(rows) != 1 || rows[0].Unstated != 1 || rows[0].UnstatedUnits != 400 {
 			t.Errorf("the JSON has the rows %+v, want one with 1 unstated request and 400 unstated units", rows)
 		}
-		if err := u.Server.Usage().Prune(t.Context()); err != nil {
+		if err := u.Server.Usage.Prune(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -147,7 +147,7 @@ func TestUsage_DaysOfTheZone(t *testing.T) {
 						t.Errorf("with %s, at %s: %d + %d, want %d", kept, at, units(before), units(after), all)
 					}
 				}
-				if err := u.Server.Usage().Prune(t.Context()); err != nil || len(read(u, "by=hour&since="+date(0)).Data) > 0 {
+				if err := u.Server.Usage.Prune(t.Context()); err != nil || len(read(u, "by=hour&since="+date(0)).Data) > 0 {
 					t.Fatalf("the hours are still kept: %v", err)
 				}
 			}
@@ -164,7 +164,7 @@ func TestUsage_BoundedRowsKeepTheSums(t *testing.T) {
 	}
 	check := func(query string, requests uint64, gaps int) {
 		t.Helper()
-		if err := u.Server.Usage().Flush(t.Context()); err != nil { // a report waits only briefly for so many counts
+		if err := u.Server.Usage.Flush(t.Context()); err != nil { // a report waits only briefly for so many counts
 			t.Fatal(err)
 		}
 		r := read(u, query)
@@ -230,7 +230,7 @@ func TestUsage_OfTheCallersOwner(t *testing.T) {
 		keys = append(keys, u.KeyWith(u.Ada.Token, u.Ada.Org, fields))
 		u.Used(k[0], keys[len(keys)-1]["id"].(string), "2026-03-02T05")
 	}
-	u.Server.Usage().Flush(t.Context())
+	u.Server.Usage.Flush(t.Context())
 	const path = "/api/v1/auth/usage?"
 	for caller, sees := range [][]int{{0, 1}, {1}, {2}, {3}} {
 		secret := apitest.SecretOf(keys[caller])

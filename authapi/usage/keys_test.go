@@ -66,7 +66,7 @@ func TestOfKeys_ShowsUsesBeforeAndAfterTheyAreSent(t *testing.T) {
 	k.Clock.Advance(30 * time.Second)
 	k.use("192.0.2.9")
 	k.Cluster.SetUnavailable(state.ErrUnavailable)
-	if err := k.Server.Usage().Flush(t.Context()); err == nil {
+	if err := k.Server.Usage.Flush(t.Context()); err == nil {
 		t.Fatal("Flush succeeds without a cluster")
 	}
 	k.use("192.0.2.10")
@@ -100,7 +100,7 @@ func TestOfKeys_CatchesUpWithWhatAMemberHasSent(t *testing.T) {
 	other, _ := meter.Open("", "", apitest.Epoch)
 	other.Count(meter.Who{Organization: k.Ada.Org, Subject: k.id}, state.UsageAdmitted, apitest.Epoch, meter.Use{At: apitest.Epoch, From: netip.IPv6Loopback()})
 	k.Cluster.OnCatchUp = func() { k.Cluster.Propose(t.Context(), [16]byte{}, other.Unsent([]string{k.id})[0]) }
-	if got, err := k.Server.Usage().OfKeys([]string{k.id}); err != nil || got[0].Count != 1 || got[0].LastIP != "::1" {
+	if got, err := k.Server.Usage.OfKeys([]string{k.id}); err != nil || got[0].Count != 1 || got[0].LastIP != "::1" {
 		t.Errorf("got %+v, %v", got, err)
 	}
 }

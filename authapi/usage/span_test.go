@@ -15,7 +15,7 @@ import (
 // startSeller returns a seller in a cluster with this time zone.
 func startSeller(t *testing.T, zone string) *apitest.Metered {
 	u := apitest.StartMetered(t, func(cfg *authapi.Config) { cfg.Usage.Zone, _ = meter.NewZone(zone) })
-	if _, err := u.Server.Sellers().SetSeller(t.Context(), apitest.Operator, u.Ada.Org, true, ""); err != nil {
+	if _, err := u.Server.Operator.SetSeller(t.Context(), apitest.Operator, u.Ada.Org, true, ""); err != nil {
 		t.Fatal(err)
 	}
 	return u
@@ -34,7 +34,7 @@ func countIn(u *apitest.Metered, zone string, at time.Time) {
 func foldHours(u *apitest.Metered) {
 	u.T.Helper()
 	read(u, "") // sends the counts
-	if err := u.Server.Usage().Prune(u.T.Context()); err != nil || len(read(u, "by=hour&since=2025-03-01&until=2026-02-01").Data) > 0 {
+	if err := u.Server.Usage.Prune(u.T.Context()); err != nil || len(read(u, "by=hour&since=2025-03-01&until=2026-02-01").Data) > 0 {
 		u.T.Fatalf("the hours are still kept: %v", err)
 	}
 }

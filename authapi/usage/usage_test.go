@@ -53,7 +53,7 @@ func TestUsage_EveryWayIn(t *testing.T) {
 	}
 	for _, status := range []int{200, 200, 429} {
 		d := edge.Description{Method: "GET", Host: "example.com", Path: "/up", Headers: []web.HeaderPair{{Name: "x-api-key", Value: key}}}
-		if a := u.Server.CheckDescribed(&d); a.Status != status {
+		if a := u.Server.Edge.CheckDescribed(&d); a.Status != status {
 			t.Fatalf("described: %d, want %d", a.Status, status)
 		}
 	}
@@ -99,7 +99,7 @@ func TestUsage_OfOtherIssuers(t *testing.T) {
 	u := apitest.StartMetered(t, func(cfg *authapi.Config) { apitest.TrustIssuer(cfg, i) })
 	u.Want(u.VerifyBearer(i.Token(object{"sub": "grace"})), 200, "")
 	query := url.Values{"by": {"organization,user"}}
-	r, _, err := u.Server.Usage().Report(t.Context(), usage.Request{Query: query.Get, Has: query.Has})
+	r, _, err := u.Server.Usage.Report(t.Context(), usage.Request{Query: query.Get, Has: query.Has})
 	if want := `[{"organization":"` + i.Name + `","organization_id":"` + i.Name + `","user":"grace","user_id":"grace","admitted":1,"refused":0,"failed":0,"units":1,"unstated":0,"unstated_units":0}]`; err != nil || !strings.Contains(apitest.Encode(r), want) {
 		t.Errorf("operators see %s, %v", apitest.Encode(r), err)
 	}
@@ -135,7 +135,7 @@ func TestUsage_ExportEndsWithASuspension(t *testing.T) {
 		h.Run()
 		exports = append(exports, h)
 	}
-	if _, err := u.Server.Sellers().DisableOrganization(t.Context(), apitest.Operator, u.Ada.Org, false, ""); err != nil {
+	if _, err := u.Server.Operator.DisableOrganization(t.Context(), apitest.Operator, u.Ada.Org, false, ""); err != nil {
 		t.Fatal(err)
 	}
 	for i, h := range exports {
@@ -180,7 +180,7 @@ func TestUsage_Pages(t *testing.T) {
 		read := func(limit string) (rows []usage.Row) {
 			query := map[string]string{"since": "2026-03-01", "by": by, "limit": limit}
 			for {
-				r, _, err := u.Server.Usage().Report(t.Context(), usage.Request{Query: func(name string) string { return query[name] }, Has: func(string) bool { return false }})
+				r, _, err := u.Server.Usage.Report(t.Context(), usage.Request{Query: func(name string) string { return query[name] }, Has: func(string) bool { return false }})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -190,7 +190,7 @@ func TestUsage_Pages(t *testing.T) {
 				query["cursor"] = *r.NextCursor
 			}
 		}
-		u.Server.Usage().Flush(t.Context())
+		u.Server.Usage.Flush(t.Context())
 		whole, sum := read(""), uint64(0)
 		for _, row := range whole {
 			sum += row.Admitted
@@ -208,9 +208,9 @@ func TestUsage_LosesItsKeysBeforeItsDays(t *testing.T) {
 		for key := range 2000 {
 			u.Used(fmt.Sprint("owner", key%2), fmt.Sprint("key_", key), hour)
 		}
-		u.Server.Usage().Flush(t.Context())
+		u.Server.Usage.Flush(t.Context())
 	}
-	if err := u.Server.Usage().Prune(t.Context()); err != nil {
+	if err := u.Server.Usage.Prune(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	const query = "?since=2026-02-01&until=2026-03-01&by="
@@ -228,10 +228,10 @@ func TestUsage_OldDays(t *testing.T) {
 		for _, hour := range []string{"2026-02-01T23", "2026-02-02T00", "2026-02-24T01", "2026-02-24T23", "2026-02-25T03"} {
 			u.Used("", "key_a", hour)
 		}
-		u.Server.Usage().Flush(t.Context())
-		u.Server.Usage().Prune(t.Context())
+		u.Server.Usage.Flush(t.Context())
+		u.Server.Usage.Prune(t.Context())
 		index := u.Cluster.Index()
-		if err := u.Server.Usage().Prune(t.Context()); err != nil || u.Cluster.Index() != index {
+		if err := u.Server.Usage.Prune(t.Context()); err != nil || u.Cluster.Index() != index {
 			t.Errorf("with nothing due: %v, and %d entries", err, u.Cluster.Index()-index)
 		}
 		const query = "?since=2026-01-01&until=2026-03-01&by="

@@ -145,7 +145,7 @@ func TestSecrets_AppearInNoRecordOrLog(t *testing.T) {
 		apitest.StartOAuth(t, func(c *authapi.Config) { c.Logger, c.Auth.CookieSessions = logger, true }).Ready("google"),
 		consolesession.New(consolesession.Config{Clock: time.Now, Log: logger, Data: data}),
 	}
-	tail := x.Server.RequestLog().Tail("")
+	tail := x.Server.Edge.RequestLog().Tail("")
 	for source, issue := range secretSources {
 		for range 3 {
 			for _, s := range issue(x) {

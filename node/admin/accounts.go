@@ -21,51 +21,51 @@ import (
 
 // accountRoutes returns the calls about accounts with their handlers.
 func accountRoutes(api *authapi.Server, log *slog.Logger) []adminhttp.Route {
-	return slices.Concat(userRoutes(api), organizationRoutes(api), ownerRoutes(api), balanceRoutes(api), tokenRoutes(api), keyRoutes(api),
-		repairRoutes(api), usageRoutes(api, log))
+	return slices.Concat(userRoutes(api), organizationRoutes(api), ownerRoutes(api.Operator), balanceRoutes(api), tokenRoutes(api), keyRoutes(api),
+		repairRoutes(api.Operator), usageRoutes(api, log))
 }
 
 func userRoutes(api *authapi.Server) []adminhttp.Route {
 	return []adminhttp.Route{
 		adminhttp.Get(adminapi.ListUsers, func(r *http.Request) (operator.Page[operator.User], error) {
-			return api.ListUsers(r.URL.Query().Get)
+			return api.Operator.ListUsers(r.URL.Query().Get)
 		}),
 		adminhttp.JSON(adminapi.CreateUser, func(r *http.Request, in adminapi.UserRequest) (operator.CreatedUser, error) {
-			return api.Repairs().CreateUser(r.Context(), adminhttp.Operator(r), in.Username, in.Email, in.Verified)
+			return api.Operator.CreateUser(r.Context(), adminhttp.Operator(r), in.Username, in.Email, in.Verified)
 		}),
 		adminhttp.Get(adminapi.GetUser, func(r *http.Request) (operator.User, error) {
 			switch r.URL.Query().Get("expand") {
 			case "":
-				return api.FindUser(r.PathValue("user"))
+				return api.Operator.FindUser(r.PathValue("user"))
 			case adminapi.ExpandSellerKeys:
-				return api.Repairs().FindUserWithKeys(r.PathValue("user"))
+				return api.Operator.FindUserWithKeys(r.PathValue("user"))
 			}
 			return operator.User{}, web.Invalid("expand", "must be "+adminapi.ExpandSellerKeys)
 		}),
 		adminhttp.JSON(adminapi.DisableUser, func(r *http.Request, in adminapi.DisableRequest) (operator.User, error) {
-			return api.Repairs().DisableUser(r.Context(), adminhttp.Operator(r), r.PathValue("user"), in.KeepSellerKeys, in.Note)
+			return api.Operator.DisableUser(r.Context(), adminhttp.Operator(r), r.PathValue("user"), in.KeepSellerKeys, in.Note)
 		}),
 		adminhttp.JSON(adminapi.EnableUser, func(r *http.Request, in adminapi.UserStateRequest) (operator.User, error) {
-			return api.SetUserDisabled(r.Context(), adminhttp.Operator(r), r.PathValue("user"), false, in.Note)
+			return api.Operator.SetUserDisabled(r.Context(), adminhttp.Operator(r), r.PathValue("user"), false, in.Note)
 		}),
 		adminhttp.JSON(adminapi.ResetPassword, func(r *http.Request, in adminapi.PasswordRequest) (operator.OneTimePassword, error) {
 			cleanup := account.Cleanup{Identities: in.UnlinkIdentities, APIKeys: in.RevokeAPIKeys, SecondFactor: in.RemoveFactor}
-			return api.ResetPassword(r.Context(), adminhttp.Operator(r), r.PathValue("user"), cleanup)
+			return api.Operator.ResetPassword(r.Context(), adminhttp.Operator(r), r.PathValue("user"), cleanup)
 		}),
 		adminhttp.JSON(adminapi.IssueResetCode, func(r *http.Request, _ struct{}) (operator.ResetCode, error) {
-			return api.IssueResetCode(r.Context(), adminhttp.Operator(r), r.PathValue("user"))
+			return api.Operator.IssueResetCode(r.Context(), adminhttp.Operator(r), r.PathValue("user"))
 		}),
 		adminhttp.JSON(adminapi.SetEmail, func(r *http.Request, in adminapi.EmailRequest) (operator.User, error) {
 			if in.Verified {
-				return api.Repairs().SetVerifiedEmail(r.Context(), adminhttp.Operator(r), r.PathValue("user"), in.Email)
+				return api.Operator.SetVerifiedEmail(r.Context(), adminhttp.Operator(r), r.PathValue("user"), in.Email)
 			}
-			return api.Repairs().SetEmail(r.Context(), adminhttp.Operator(r), r.PathValue("user"), in.Email)
+			return api.Operator.SetEmail(r.Context(), adminhttp.Operator(r), r.PathValue("user"), in.Email)
 		}),
 		adminhttp.Get(adminapi.ListSessions, func(r *http.Request) (operator.Page[operator.Session], error) {
-			return api.ListSessions(r.PathValue("user"))
+			return api.Operator.ListSessions(r.PathValue("user"))
 		}),
 		adminhttp.JSON(adminapi.EndSession, func(r *http.Request, in adminapi.NoteRequest) (struct{}, error) {
-			return struct{}{}, api.EndSession(r.Context(), adminhttp.Operator(r), r.PathValue("session"), in.Note)
+			return struct{}{}, api.Operator.EndSession(r.Context(), adminhttp.Operator(r), r.PathValue("session"), in.Note)
 		}),
 	}
 }
@@ -73,19 +73,19 @@ func userRoutes(api *authapi.Server) []adminhttp.Route {
 func organizationRoutes(api *authapi.Server) []adminhttp.Route {
 	return []adminhttp.Route{
 		adminhttp.Get(adminapi.ListOrganizations, func(r *http.Request) (operator.Page[operator.Organization], error) {
-			return api.ListOrganizations(r.URL.Query().Get)
+			return api.Operator.ListOrganizations(r.URL.Query().Get)
 		}),
 		adminhttp.Get(adminapi.GetOrganization, func(r *http.Request) (operator.Organization, error) {
-			return api.FindOrganization(r.PathValue("organization"))
+			return api.Operator.FindOrganization(r.PathValue("organization"))
 		}),
 		adminhttp.Get(adminapi.ListMembers, func(r *http.Request) (operator.Page[operator.Member], error) {
-			return api.ListMembers(r.PathValue("organization"), r.URL.Query().Get)
+			return api.Operator.ListMembers(r.PathValue("organization"), r.URL.Query().Get)
 		}),
 		adminhttp.JSON(adminapi.SetPlan, func(r *http.Request, in adminapi.PlanRequest) (operator.PlanChange, error) {
 			if in.Plan == nil {
 				return operator.PlanChange{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", `plan is required; "" removes the plan`)
 			}
-			return api.SetPlan(r.Context(), adminhttp.Operator(r), r.PathValue("organization"), *in.Plan)
+			return api.Operator.SetPlan(r.Context(), adminhttp.Operator(r), r.PathValue("organization"), *in.Plan)
 		}),
 	}
 }
@@ -93,7 +93,7 @@ func organizationRoutes(api *authapi.Server) []adminhttp.Route {
 func tokenRoutes(api *authapi.Server) []adminhttp.Route {
 	return []adminhttp.Route{
 		adminhttp.JSON(adminapi.CheckToken, func(_ *http.Request, in adminapi.TokenCheck) (edge.CredentialReport, error) {
-			return api.CheckCredential(in.Credential)
+			return api.Edge.CheckCredential(in.Credential)
 		}),
 		adminhttp.JSON(adminapi.RevokeToken, func(r *http.Request, in operator.TokenRevocation) (operator.RevokedToken, error) {
 			if in.Subject != "" { // it selects all tokens of a user, and the other two select one
@@ -101,13 +101,13 @@ func tokenRoutes(api *authapi.Server) []adminhttp.Route {
 					return operator.RevokedToken{}, err
 				}
 			}
-			return api.RevokeToken(r.Context(), adminhttp.Operator(r), in)
+			return api.Operator.RevokeToken(r.Context(), adminhttp.Operator(r), in)
 		}),
 		adminhttp.Get(adminapi.ListRevokedTokens, func(r *http.Request) (operator.Page[operator.RevokedToken], error) {
-			return api.ListRevokedTokens(r.URL.Query().Get)
+			return api.Operator.ListRevokedTokens(r.URL.Query().Get)
 		}),
 		adminhttp.JSON(adminapi.RotateSigningKey, func(r *http.Request, _ struct{}) (operator.RotatedKey, error) {
-			return api.RotateSigningKey(r.Context(), adminhttp.Operator(r))
+			return api.Operator.RotateSigningKey(r.Context(), adminhttp.Operator(r))
 		}),
 	}
 }

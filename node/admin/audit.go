@@ -36,7 +36,7 @@ func (a *Server) auditDownload(r *http.Request, event state.AuditEvent) {
 // auditLog adds the refused requests that the nodes remember to the first page, if the query names a request.
 func (a *Server) auditLog(r *http.Request) (operator.AuditPage, error) {
 	query := r.URL.Query()
-	page, err := a.api.AuditLog(query.Get)
+	page, err := a.api.Operator.AuditLog(query.Get)
 	if id := query.Get("request_id"); err == nil && id != "" && query.Get("cursor") == "" {
 		page.Data = append(a.refused(r.Context(), id), page.Data...)
 	}

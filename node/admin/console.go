@@ -120,7 +120,7 @@ func (c consoleCalls) why(r *http.Request, in adminapi.WhyRequest) (explain.Answ
 	if in.OrganizationID != "" && !web.PlainID(in.OrganizationID) {
 		return explain.Answer{}, web.Invalid("organization_id", "must be the id of an organization, or be left out")
 	}
-	answer, err := c.API.Why(r.Context(), in.Question, in.OrganizationID)
+	answer, err := c.API.Explain.ForOperator(r.Context(), in.Question, in.OrganizationID)
 	if err == nil {
 		c.Inquiry.inspector.NoteProxies(r.Context(), &answer)
 	}

@@ -90,7 +90,7 @@ func (a *Server) importLines(w http.ResponseWriter, r *http.Request) error {
 	}
 	var report operator.ImportReport
 	if err == nil {
-		report, err = a.api.Importer(adminhttp.Operator(r)).Import(ctx, body, first, dry)
+		report, err = a.api.Operator.Importer(adminhttp.Operator(r)).Import(ctx, body, first, dry)
 	}
 	var tooLarge *http.MaxBytesError
 	if errors.As(err, &tooLarge) {

@@ -64,7 +64,7 @@ func (a *Inquiry) serveRefusals(_ context.Context, _ string, f refused.Filter) (
 	if api == nil {
 		return nil, state.ErrUnavailable
 	}
-	return api.Refusals(f), nil
+	return api.Edge.Refusals().Find(f), nil
 }
 
 // Refusals implements [explain.Nodes].

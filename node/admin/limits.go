@@ -271,7 +271,7 @@ func (a *Server) resetLimits(r *http.Request, q adminapi.LimitsQuery) (adminapi.
 	if err != nil {
 		return adminapi.LimitsReset{}, err
 	}
-	for _, b := range append(ofMail, a.api.GuardBuckets(r.Context(), s)...) {
+	for _, b := range append(ofMail, a.api.Explain.Guards(r.Context(), s)...) {
 		if !slices.ContainsFunc(s.Buckets, func(have policy.SubjectBucket) bool { return have.Bucket == b.Bucket }) {
 			s.Buckets = append(s.Buckets, b)
 		}
@@ -301,7 +301,7 @@ func (a *Server) resetLimits(r *http.Request, q adminapi.LimitsQuery) (adminapi.
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), consensus.ProposeTimeout)
 	defer cancel()
-	if err := a.api.ResetLimitsBy(ctx, adminhttp.Operator(r), s); err != nil {
+	if err := a.api.Operator.ResetLimitsBy(ctx, adminhttp.Operator(r), s); err != nil {
 		return adminapi.LimitsReset{}, resetProblem(err)
 	}
 	a.settings.TellLimiter() // so that the next request on this node sees the reset

@@ -3,7 +3,6 @@ package admin
 import (
 	"net/http"
 
-	"sluice/authapi"
 	"sluice/authapi/operator"
 	"sluice/authapi/owner"
 	"sluice/authapi/web"
@@ -19,7 +18,7 @@ func (a *Server) setSeller(r *http.Request, in adminapi.SellerRequest) (operator
 	id := r.PathValue("organization")
 	a.editor.CatchUp(r.Context())
 	old, _ := a.fsm.View().Organization(id) // SetSeller reports a wrong id
-	changed, err := a.api.Sellers().SetSeller(r.Context(), adminhttp.Operator(r), id, *in.Seller, in.Note)
+	changed, err := a.api.Operator.SetSeller(r.Context(), adminhttp.Operator(r), id, *in.Seller, in.Note)
 	if err != nil || old == nil || old.Seller == changed.Seller {
 		return changed, err
 	}
@@ -33,36 +32,36 @@ func (a *Server) setSeller(r *http.Request, in adminapi.SellerRequest) (operator
 	return changed, nil
 }
 
-func ownerRoutes(api *authapi.Server) []adminhttp.Route {
+func ownerRoutes(api *operator.Service) []adminhttp.Route {
 	return []adminhttp.Route{
 		adminhttp.JSON(adminapi.SetOverrides, func(r *http.Request, in adminapi.OverridesRequest) (operator.Organization, error) {
 			if in.Overrides == nil {
 				return operator.Organization{}, web.Invalid("overrides", "is required; [] removes all")
 			}
-			return api.Sellers().SetOverrides(r.Context(), adminhttp.Operator(r), r.PathValue("organization"), in.Overrides, in.Note)
+			return api.SetOverrides(r.Context(), adminhttp.Operator(r), r.PathValue("organization"), in.Overrides, in.Note)
 		}),
 		adminhttp.JSON(adminapi.DisableOrganization, func(r *http.Request, in adminapi.SuspensionRequest) (operator.Suspension, error) {
-			return api.Sellers().DisableOrganization(r.Context(), adminhttp.Operator(r), r.PathValue("organization"), in.DryRun, in.Note)
+			return api.DisableOrganization(r.Context(), adminhttp.Operator(r), r.PathValue("organization"), in.DryRun, in.Note)
 		}),
 		adminhttp.JSON(adminapi.EnableOrganization, func(r *http.Request, in adminapi.NoteRequest) (operator.Organization, error) {
-			return api.Sellers().EnableOrganization(r.Context(), adminhttp.Operator(r), r.PathValue("organization"), in.Note)
+			return api.EnableOrganization(r.Context(), adminhttp.Operator(r), r.PathValue("organization"), in.Note)
 		}),
 		adminhttp.Get(adminapi.ListOwners, func(r *http.Request) (owner.Page, error) {
 			org, query := r.PathValue("organization"), r.URL.Query().Get
-			page, err := api.Sellers().ListOwners(r.Context(), org, query)
+			page, err := api.ListOwners(r.Context(), org, query)
 			if err != nil {
 				return owner.Page{}, err
 			}
-			return api.Sellers().ExpandOwners(r.Context(), org, page, query("expand"))
+			return api.ExpandOwners(r.Context(), org, page, query("expand"))
 		}),
 		adminhttp.Get(adminapi.GetOwner, func(r *http.Request) (owner.Detail, error) {
-			return api.Sellers().FindOwner(r.Context(), r.PathValue("organization"), r.PathValue("owner"))
+			return api.FindOwner(r.Context(), r.PathValue("organization"), r.PathValue("owner"))
 		}),
 		adminhttp.JSON(adminapi.UpdateOwner, func(r *http.Request, in adminapi.OwnerRequest) (owner.Detail, error) {
-			return api.Sellers().UpdateOwner(r.Context(), adminhttp.Operator(r), r.PathValue("organization"), r.PathValue("owner"), &in.Fields, in.Note)
+			return api.UpdateOwner(r.Context(), adminhttp.Operator(r), r.PathValue("organization"), r.PathValue("owner"), &in.Fields, in.Note)
 		}),
 		adminhttp.JSON(adminapi.DeleteOwner, func(r *http.Request, in adminapi.NoteRequest) (struct{}, error) {
-			return struct{}{}, api.Sellers().DeleteOwner(r.Context(), adminhttp.Operator(r), r.PathValue("organization"), r.PathValue("owner"), in.Note)
+			return struct{}{}, api.DeleteOwner(r.Context(), adminhttp.Operator(r), r.PathValue("organization"), r.PathValue("owner"), in.Note)
 		}),
 	}
 }

@@ -32,7 +32,7 @@ func (a *Inquiry) serveBeginProbe(_ context.Context, _, id string) (probeReply, 
 	if api == nil {
 		return probeReply{}, state.ErrUnavailable
 	}
-	return probeReply{Complete: api.RequestLog().Probes.Begin(id)}, nil
+	return probeReply{Complete: api.Edge.RequestLog().Probes.Begin(id)}, nil
 }
 
 func (a *Inquiry) serveEndProbe(_ context.Context, _, id string) (reply probeReply, err error) {
@@ -40,7 +40,7 @@ func (a *Inquiry) serveEndProbe(_ context.Context, _, id string) (reply probeRep
 	if api == nil {
 		return reply, state.ErrUnavailable
 	}
-	reply.Records, reply.Complete = api.RequestLog().Probes.End(id)
+	reply.Records, reply.Complete = api.Edge.RequestLog().Probes.End(id)
 	return reply, nil
 }
 
@@ -88,7 +88,7 @@ func (a *Inquiry) beginProbe(r *http.Request, in adminapi.Probe) (adminapi.Probe
 		})
 	}
 	if api := a.api(); api != nil {
-		for _, network := range api.TrustedProxies() {
+		for _, network := range api.Acceptor.TrustedProxies() {
 			begun.TrustedProxies = append(begun.TrustedProxies, network.String())
 		}
 	}

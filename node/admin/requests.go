@@ -93,7 +93,7 @@ func (a *Inquiry) serveRequests(_ context.Context, _ string, q requestsQuestion)
 		return requestlog.Page{}, state.ErrUnavailable
 	}
 	seen, known := q.After[a.self]
-	page := api.RequestLog().Find(q.Filter, seen.Page, q.Limit)
+	page := api.Edge.RequestLog().Find(q.Filter, seen.Page, q.Limit)
 	if q.After != nil && seen.Page == "" { // a follower wants nothing from before its first call
 		page.Records = slices.DeleteFunc(page.Records, func(r requestlog.Record) bool { return r.Nanos < seen.At*int64(time.Millisecond) })
 		page.Missed = len(page.Records) == q.Limit

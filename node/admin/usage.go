@@ -15,13 +15,13 @@ import (
 func usageRoutes(api *authapi.Server, log *slog.Logger) []adminhttp.Route {
 	return []adminhttp.Route{
 		adminhttp.Raw(adminapi.GetUsage, func(w http.ResponseWriter, r *http.Request) error {
-			return writeUsage(w, r, api.Usage(), log)
+			return writeUsage(w, r, api.Usage, log)
 		}),
 		adminhttp.Get(adminapi.GetPeriods, func(r *http.Request) (*usage.Periods, error) {
-			return api.Usage().Periods(r.Context(), usageRequest(r))
+			return api.Usage.Periods(r.Context(), usageRequest(r))
 		}),
 		adminhttp.Get(adminapi.GetTopUsage, func(r *http.Request) (*usage.Top, error) {
-			return api.Usage().Top(r.Context(), usageRequest(r))
+			return api.Usage.Top(r.Context(), usageRequest(r))
 		}),
 	}
 }

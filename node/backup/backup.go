@@ -150,7 +150,7 @@ func (sv *Service) WriteBackup(ctx context.Context, w io.Writer, recipients []ag
 	}
 	var usageUntil time.Time
 	if sv.limiter() != nil && sv.replica.LeaderID() != "" {
-		usageUntil = sv.api().Usage().Collect(ctx)
+		usageUntil = sv.api().Usage.Collect(ctx)
 	}
 	sv.recount(ctx)
 	completeUntil := sv.replica.CompleteUntil()

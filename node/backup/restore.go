@@ -253,7 +253,7 @@ func (sv *Service) Restore(ctx context.Context, by operator.Operator, options Re
 		}
 		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_backup", "the backup was taken before its cluster had formed")
 	}
-	if err := sv.api().OpensSecrets(contents.Secrets); err != nil {
+	if err := sv.api().Operator.OpensSecrets(contents.Secrets); err != nil {
 		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_backup",
 			"its secrets are sealed under a key that this node does not hold: put the secrets.key of the backup's cluster into secrets.previous_key_file on every node, reload them, and restore again")
 	}

@@ -358,7 +358,7 @@ func (ms *Membership) opens(keys [][]byte) (fresh, all bool) {
 	}
 	ring := ms.sealer.Ring()
 	fresh, all = holds(ring.InUse().Fingerprint()), true
-	if r, ok := ms.api().Resealing(); !ok || !r.Done {
+	if r, ok := ms.operator().Resealing(); !ok || !r.Done {
 		for _, fingerprint := range ring.Fingerprints() {
 			all = all && holds(fingerprint)
 		}

@@ -103,7 +103,7 @@ func (ms *Membership) maintain(k *consensus.Raft) func(context.Context) error {
 		raise:  func(ctx context.Context, level uint64) error { return ms.raiseAfterDelay(ctx, k, level) },
 	}
 	return func(ctx context.Context) error {
-		err := errors.Join(ms.api().Maintain(ctx), watch.look(ctx))
+		err := errors.Join(ms.operator().Maintain(ctx), watch.look(ctx))
 		var due int64
 		if !watch.since.IsZero() {
 			due = ms.clock().Add(watch.delay - time.Since(watch.since)).UnixMilli()

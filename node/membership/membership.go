@@ -62,7 +62,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/authapi"
 	"sluice/authapi/operator"
 	"sluice/node/clustertime"
 	"sluice/node/config"
@@ -90,7 +89,7 @@ type Config struct {
 	Network   *peer.Network
 	Gossip    *gossip.Gossip
 	Replica   *consensus.Replica
-	API       func() *authapi.Server         // the API's server, which exists before Raft starts
+	Operator  func() *operator.Service       // it exists before Raft starts
 	ClusterID func() string                  // returns "" before the node belongs to a cluster
 	Hello     func(caller string) peer.Hello // what this node says about itself
 	Context   context.Context                // ends with the node
@@ -113,7 +112,7 @@ type Membership struct {
 	network   *peer.Network
 	gossip    *gossip.Gossip
 	replica   *consensus.Replica
-	api       func() *authapi.Server
+	operator  func() *operator.Service
 	clusterID func() string
 	hello     func(caller string) peer.Hello
 	ctx       context.Context
@@ -141,7 +140,7 @@ type Membership struct {
 func New(c Config) *Membership {
 	ms := &Membership{
 		self: c.Self, version: c.Version, process: c.Process, cfg: c.Node, log: c.Log, clock: c.Clock, clocks: c.Clocks,
-		data: c.Data, sealer: c.Sealer, fsm: c.FSM, network: c.Network, gossip: c.Gossip, replica: c.Replica, api: c.API,
+		data: c.Data, sealer: c.Sealer, fsm: c.FSM, network: c.Network, gossip: c.Gossip, replica: c.Replica, operator: c.Operator,
 		clusterID: c.ClusterID, hello: c.Hello, ctx: c.Context, spawn: c.Spawn, fail: c.Fail,
 	}
 	ms.others.added = make(chan struct{}, 1)

@@ -35,19 +35,19 @@ func (src *Sources) Figures() history.Reading {
 		},
 		Refused: map[string]float64{},
 		Levels: map[string]float64{
-			"nodes_ready": flag(health.ready()), "connections": float64(src.API.Connections().Open), "buckets": float64(limits.Buckets),
+			"nodes_ready": flag(health.ready()), "connections": float64(src.API.Acceptor.Connections().Open), "buckets": float64(limits.Buckets),
 			"state_bytes": float64(tables + values),
 		},
 		Quantiles: src.quantiles(disks),
 		Facts:     src.facts(disks),
 	}
 	r.Facts.UnitsBeyondLimits = limits.Audit.Overadmitted
-	for _, n := range src.API.Requests() {
+	for _, n := range src.API.Edge.Traffic().Requests() {
 		if n.Route != "/livez" && n.Route != "/readyz" && !strings.HasPrefix(n.Route, console.Path) {
 			r.Counters[outcomeOf(n.Status)] += float64(n.Count)
 		}
 	}
-	for _, d := range src.API.Decisions() {
+	for _, d := range src.API.Edge.Live().Decisions() {
 		r.Refused[d.Policy] = float64(d.Refused)
 	}
 	if src.GRPC != nil {
@@ -57,7 +57,7 @@ func (src *Sources) Figures() history.Reading {
 	}
 	readProcess(&r)
 	// Passwords are hashed in another process, which keeps a core busy for as long as a hash takes.
-	r.Facts.CPUSeconds = r.Counters["cpu_cores"] + src.API.Passwords().Hashes.Sum.Seconds()
+	r.Facts.CPUSeconds = r.Counters["cpu_cores"] + src.API.Passwords.Count().Hashes.Sum.Seconds()
 	return r
 }
 
@@ -78,7 +78,7 @@ func outcomeOf(status string) string {
 
 func (src *Sources) quantiles(disks consensus.DiskStats) map[string]history.Quantile {
 	groups := map[string]histogram.Reading{}
-	for _, d := range src.API.RequestDurations() {
+	for _, d := range src.API.Edge.Traffic().RequestDurations() {
 		groups[d.Group] = d.Reading
 	}
 	checks := groups["verify"]

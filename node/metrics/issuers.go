@@ -25,7 +25,7 @@ var issuerMetrics = []metric{
 
 func ofIssuers(read func(*issuer.Count) float64) func(*scrape, *samples) {
 	return func(s *scrape, out *samples) {
-		for _, c := range s.API.Issuers() {
+		for _, c := range s.API.Credentials.Issuers().Counts() {
 			out.add("", fmt.Sprintf("issuer=%q", c.Issuer), read(&c))
 		}
 	}

@@ -126,7 +126,7 @@ type scrape struct {
 func (src *Sources) scrape() *scrape {
 	s := &scrape{
 		Sources: src, now: src.Clock(), checks: src.Health(), raft: src.Replica.Running(), shares: src.FSM.Limiter(), limit: src.Limits.Limiter(),
-		cache: src.API.CredentialCache(), passwords: src.API.Passwords(), storage: src.FSM.Storage(),
+		cache: src.API.Edge.CredentialCache(), passwords: src.API.Passwords.Count(), storage: src.FSM.Storage(),
 		network: src.Network.Stats(), gossip: src.Gossip.Stats(), proposals: src.Replica.Stats(), durations: src.Replica.Durations(),
 		disks: src.Disks.Stats(), backups: src.Backups.Stats(), account: src.Rates.Account(), webhooks: src.Webhooks.Stats(),
 	}

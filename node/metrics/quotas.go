@@ -33,7 +33,7 @@ var quotaMetrics = []metric{
 		}
 	}},
 	{"sluice_slots_cancelled_total", kindCounter, "Requests that were cancelled because this node could not renew the lease of their slots.",
-		one(func(s *scrape) float64 { return float64(s.API.LostSlots()) })},
+		one(func(s *scrape) float64 { return float64(s.API.Gateway.LostSlots()) })},
 	{"sluice_quota_last_loss_timestamp_seconds", kindGauge, "When any node last lost allowances, as in a power loss, in Unix time; 0 for never.", one(func(s *scrape) float64 {
 		if lost := s.book.LostSince(new(quota.Book)); len(lost) > 0 {
 			return float64(lost[0].At / 1000)

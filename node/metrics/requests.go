@@ -26,12 +26,12 @@ func (o *samples) histogram(labels string, r histogram.Reading) {
 
 var requestMetrics = []metric{
 	{"sluice_http_requests_total", kindCounter, "Requests to the public listener by route, method and response status.", func(s *scrape, out *samples) {
-		for _, r := range s.API.Requests() {
+		for _, r := range s.API.Edge.Traffic().Requests() {
 			out.add("", fmt.Sprintf("route=%q,method=%q,status=%q", r.Route, r.Method, r.Status), float64(r.Count))
 		}
 	}},
 	{"sluice_http_request_duration_seconds", kindHistogram, "How long requests took by group of routes, from the end of their header to the beginning of the response.", func(s *scrape, out *samples) {
-		for _, d := range s.API.RequestDurations() {
+		for _, d := range s.API.Edge.Traffic().RequestDurations() {
 			out.histogram(fmt.Sprintf("group=%q", d.Group), d.Reading)
 		}
 	}},
@@ -44,7 +44,7 @@ var requestMetrics = []metric{
 		}
 	}},
 	{"sluice_gateway_upstream_duration_seconds", kindHistogram, "How long upstreams took to begin their responses.", func(s *scrape, out *samples) {
-		for _, d := range s.API.UpstreamDurations() {
+		for _, d := range s.API.Gateway.UpstreamDurations() {
 			out.histogram(fmt.Sprintf("route=%q,upstream=%q", d.Route, d.URL), d.Reading)
 		}
 	}},

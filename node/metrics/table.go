@@ -108,7 +108,7 @@ var metrics = []metric{
 	}},
 	{"sluice_warning", kindGauge, "Whether this node has a warning about its traffic, by the code that docs/reference/warnings.md explains.", func(s *scrape, out *samples) {
 		for _, kind := range warning.Kinds {
-			out.add("", fmt.Sprintf("code=%q", kind.Code), flag(s.API.Warnings().IsOn(kind)))
+			out.add("", fmt.Sprintf("code=%q", kind.Code), flag(s.API.Warnings.IsOn(kind)))
 		}
 	}},
 	{"sluice_clock_skew_seconds", kindGauge, "How far this node's clock is provably ahead of the median of the cluster's clocks.", one(func(s *scrape) float64 {
@@ -134,10 +134,10 @@ var metrics = []metric{
 	}},
 
 	{"sluice_http_connections", kindGauge, "Connections to the public listener.", one(func(s *scrape) float64 {
-		return float64(s.API.Connections().Open)
+		return float64(s.API.Acceptor.Connections().Open)
 	})},
 	{"sluice_http_connections_refused_total", kindCounter, "Connections closed because their address had too many, and HTTP/2 streams reset because their address or the node had too many.", one(func(s *scrape) float64 {
-		return float64(s.API.Connections().Refused)
+		return float64(s.API.Acceptor.Connections().Refused)
 	})},
 	{"sluice_http_certificate_expiry_timestamp_seconds", kindGauge, "When the certificate in http.tls_cert expires, in Unix time; 0 if the node does not serve one.", one(func(s *scrape) float64 {
 		return s.Domains.FileExpiry()
@@ -146,13 +146,13 @@ var metrics = []metric{
 		return flag(s.Certificates.Failing())
 	})},
 	{"sluice_http_client_address_malformed_total", kindCounter, "Times that a trusted proxy sent an unusable client address.", func(s *scrape, out *samples) {
-		for _, m := range s.API.MalformedAddresses() {
+		for _, m := range s.API.Acceptor.MalformedAddresses() {
 			out.add("", fmt.Sprintf("source=%q", m.Source), float64(m.Count))
 		}
 	}},
 
 	{"sluice_http_untrusted_descriptions_total", kindCounter, "Requests with forwarded headers from a sender that is not in trusted_proxies. The headers were ignored.", func(s *scrape, out *samples) {
-		for _, u := range s.API.UntrustedDescriptions() {
+		for _, u := range s.API.Acceptor.UntrustedDescriptions() {
 			out.add("", fmt.Sprintf("source=%q", u.Source), float64(u.Count))
 		}
 	}},
@@ -176,12 +176,12 @@ var metrics = []metric{
 		add("", float64(u.InFlight))
 	})},
 	{"sluice_gateway_retries_total", kindCounter, "Retries: attempts after a request's first one.", func(s *scrape, out *samples) {
-		for _, r := range s.API.GatewayRoutes() {
+		for _, r := range s.API.Gateway.GatewayRoutes() {
 			out.add("", fmt.Sprintf("route=%q", r.Route), float64(r.Retries))
 		}
 	}},
 	{"sluice_gateway_websockets", kindGauge, "WebSockets open now.", func(s *scrape, out *samples) {
-		for _, r := range s.API.GatewayRoutes() {
+		for _, r := range s.API.Gateway.GatewayRoutes() {
 			out.add("", fmt.Sprintf("route=%q", r.Route), float64(r.WebSockets))
 		}
 	}},
@@ -202,22 +202,22 @@ var metrics = []metric{
 	})},
 
 	{"sluice_limit_decisions_total", kindCounter, "Decisions by policy; a request that several policies refuse counts for each.", func(s *scrape, out *samples) {
-		for _, d := range s.API.Decisions() {
+		for _, d := range s.API.Edge.Live().Decisions() {
 			out.outcomes(d.Policy, d.Admitted, d.Refused, d.Undecided)
 		}
 	}},
 	{"sluice_limit_descriptors_unmatched_total", kindCounter, "Descriptors of Envoy's rate-limit service that passed because no rule counts them.", func(s *scrape, out *samples) {
-		domain, entries := s.API.UnmatchedDescriptors()
+		domain, entries := s.API.Checks.UnmatchedDescriptors()
 		out.add("", `reason="domain"`, float64(domain))
 		out.add("", `reason="entries"`, float64(entries))
 	}},
 	{"sluice_limit_shadow_decisions_total", kindCounter, "What shadow policies would have decided.", func(s *scrape, out *samples) {
-		for _, d := range s.API.ShadowCounts() {
+		for _, d := range s.API.Edge.Live().ShadowCounts() {
 			out.outcomes(d.Policy, d.Admitted, d.Refused, d.Undecided)
 		}
 	}},
 	{"sluice_limit_decisions_waited_total", kindCounter, "Limit decisions that waited for a message from another node.", func(s *scrape, out *samples) {
-		for _, d := range s.API.Decisions() {
+		for _, d := range s.API.Edge.Live().Decisions() {
 			out.add("", fmt.Sprintf("policy=%q", d.Policy), float64(d.Waited))
 		}
 	}},
@@ -268,10 +268,10 @@ var metrics = []metric{
 	{"sluice_limit_debts", kindGauge, "Debts from charges after the response that this node knows, one for each bucket and node that owes.", ofLimiter(func(s *limiter.Stats) int { return s.Debts })},
 	{"sluice_limit_debts_evicted_total", kindCounter, "Unpaid debts that this node dropped for lack of capacity.", ofLimiter(func(s *limiter.Stats) uint64 { return s.DebtsEvicted })},
 	{"sluice_limit_priced_requests_total", kindCounter, "Requests to upstreams, counted once for each policy that reads its cost from the response.", func(s *scrape, out *samples) {
-		out.add("", "", float64(s.API.PricedRequests()))
+		out.add("", "", float64(s.API.Gateway.PricedRequests()))
 	}},
 	{"sluice_limit_unpriced_answers_total", kindCounter, "Responses that never arrived, were cut off or did not state a final cost, counted once for each policy that expects one.", func(s *scrape, out *samples) {
-		out.add("", "", float64(s.API.UnpricedAnswers()))
+		out.add("", "", float64(s.API.Gateway.UnpricedAnswers()))
 	}},
 	{"sluice_limit_records_used", kindGauge, "Slots in use in the limiter's records file, which outlives the process.", ofLimiter(func(s *limiter.Stats) int { return s.RecordsUsed })},
 	{"sluice_limit_records_max", kindGauge, "Total slots in the limiter's records file.", ofLimiter(func(s *limiter.Stats) int { return s.Records })},
@@ -305,7 +305,7 @@ var metrics = []metric{
 // ofUpstreams reads what is counted by upstream.
 func ofUpstreams(read func(u *gateway.UpstreamCount, add func(labels string, value float64))) func(*scrape, *samples) {
 	return func(s *scrape, out *samples) {
-		upstreams := s.API.Upstreams()
+		upstreams := s.API.Gateway.Upstreams()
 		for i := range upstreams {
 			u := &upstreams[i]
 			read(u, func(labels string, value float64) {

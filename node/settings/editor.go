@@ -114,7 +114,7 @@ func (e *Editor) propose(ctx context.Context, by operator.Operator, c Change, ex
 	}
 	out.Notes = append(out.Notes, unheard...)
 	s.Templates = next.Templates()
-	if err := e.api().PutSettings(ctx, by, s, changesText(plan.Changes)); err != nil {
+	if err := e.api().Operator.PutSettings(ctx, by, s, changesText(plan.Changes)); err != nil {
 		var refusal *state.Refusal
 		if errors.As(err, &refusal) && refusal.Code == state.CodeConflict {
 			e.CatchUp(ctx)

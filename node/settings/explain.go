@@ -109,7 +109,7 @@ func (lv *Live) Explain(req ExplainRequest) (ExplainReply, error) {
 		}
 		e.Cells = e.Cells[:min(len(e.Cells), maxExplainedPeers)]
 		e.Peers = e.Peers[:min(len(e.Peers), maxExplainedPeers)]
-		reply.Buckets[i], reply.LastRefused[i] = &e, lv.api().LastRefused(e.Bucket)
+		reply.Buckets[i], reply.LastRefused[i] = &e, lv.api().Edge.Refusals().Last(e.Bucket)
 		reply.Advances[i] = lv.api().RunningAdvances(e.Bucket, e.AtMillis/1000)
 	}
 	return reply, nil

@@ -49,7 +49,7 @@ func startCompanyWithLog(t *testing.T, passwords bool, log io.Writer) *apitest.O
 // createCyra returns the new account's one-time password.
 func createCyra(x *apitest.OAuth) string {
 	x.T.Helper()
-	made, err := x.Server.CreateUser(x.T.Context(), operator.Operator{}, "cyra", cyrasAddress)
+	made, err := x.Server.Operator.CreateUser(x.T.Context(), operator.Operator{}, "cyra", cyrasAddress, false)
 	if err != nil {
 		x.T.Fatal(err)
 	}
@@ -58,7 +58,7 @@ func createCyra(x *apitest.OAuth) string {
 
 func resetCyra(x *apitest.OAuth) operator.OneTimePassword {
 	x.T.Helper()
-	made, err := x.Server.ResetPassword(x.T.Context(), operator.Operator{}, "cyra", account.Cleanup{Identities: true})
+	made, err := x.Server.Operator.ResetPassword(x.T.Context(), operator.Operator{}, "cyra", account.Cleanup{Identities: true})
 	if err != nil {
 		x.T.Fatal(err)
 	}
@@ -90,7 +90,9 @@ func TestClaim_OnlyAnUnusedAccount(t *testing.T) {
 		x.Import(object{"type": "user", "username": "cyra", "email": cyrasAddress, "password_hash": cyrasHash})
 	}
 	exported := func(x *apitest.OAuth) { x.Import(object{"type": "user", "email": cyrasAddress, "has_password": true}) }
-	disable := func(x *apitest.OAuth) { x.Server.SetUserDisabled(x.T.Context(), operator.Operator{}, "cyra", true, "") }
+	disable := func(x *apitest.OAuth) {
+		x.Server.Operator.SetUserDisabled(x.T.Context(), operator.Operator{}, "cyra", true, "")
+	}
 	const closed = "registration_closed"
 	for _, c := range []struct {
 		name     string
@@ -177,7 +179,7 @@ func TestClaim_OnlyIfTheProviderVouches(t *testing.T) {
 			x := startCompanyWithLog(t, true, &log).Ready("company")
 			if c.refusedAs == "" { // imported accounts demand the most, and created ones the least
 				x.Import(object{"type": "user", "username": "cyra", "email": c.email})
-			} else if _, err := x.Server.CreateUser(t.Context(), operator.Operator{}, "cyra", c.email); err != nil {
+			} else if _, err := x.Server.Operator.CreateUser(t.Context(), operator.Operator{}, "cyra", c.email, false); err != nil {
 				t.Fatal(err)
 			}
 			x.IDP.Set(idp.User{Subject: "1", Email: c.email, Unverified: true}) // userinfo vouches for nothing
@@ -226,7 +228,7 @@ func TestClaim_NoAddressAtGitHub(t *testing.T) {
 	for _, closed := range []bool{true, false} {
 		for _, email := range []string{cyrasAddress, second} {
 			x := apitest.StartOAuth(t, func(c *authapi.Config) { c.Auth.RegistrationClosed = closed }, idp.GitHub())
-			_, err := x.Server.CreateUser(t.Context(), operator.Operator{}, "cyra", email)
+			_, err := x.Server.Operator.CreateUser(t.Context(), operator.Operator{}, "cyra", email, false)
 			if err != nil {
 				t.Fatal(err)
 			}

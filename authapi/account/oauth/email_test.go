@@ -10,7 +10,7 @@ import (
 
 func wantEmails(x *apitest.OAuth, ofAccount, ofIdentity string) {
 	x.T.Helper()
-	if user, err := x.Server.FindUser(ofAccount); err != nil || user.Username != "cyra" {
+	if user, err := x.Server.Operator.FindUser(ofAccount); err != nil || user.Username != "cyra" {
 		x.T.Errorf("%s belongs to %q (%v), want cyra", ofAccount, user.Username, err)
 	}
 	if identity, _ := x.Cluster.Identity("google", "1"); identity.Email != ofIdentity {
@@ -45,12 +45,12 @@ func TestEmail_CorrectedByAnOperator(t *testing.T) {
 	x := apitest.StartOAuth(t, nil).Ready("google")
 	x.IDP.Set(idp.User{Subject: "1", Name: "cyra", Email: cyrasAddress})
 	tokenFrom(x, "google")
-	reset, err := x.Server.IssueResetCode(t.Context(), operator.Operator{}, "cyra")
+	reset, err := x.Server.Operator.IssueResetCode(t.Context(), operator.Operator{}, "cyra")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for address, accepted := range map[string]bool{"no address": false, x.Register().Email: false, "Work@example.com": true} {
-		if _, err := x.Server.Repairs().SetEmail(t.Context(), operator.Operator{Name: "olga"}, "cyra", address); (err == nil) != accepted {
+		if _, err := x.Server.Operator.SetEmail(t.Context(), operator.Operator{Name: "olga"}, "cyra", address); (err == nil) != accepted {
 			t.Errorf("%q: the error is %v, want accepted = %t", address, err, accepted)
 		}
 	}
@@ -70,7 +70,7 @@ func TestEmail_TrustMovesNoAccount(t *testing.T) {
 	tokenFrom(x, "trusted")
 	x.IDP.Set(idp.User{Subject: "1", Email: "new@example.com", Unverified: true})
 	tokenFrom(x, "trusted")
-	if user, _ := x.Server.FindUser("cyra"); user.Email != cyrasAddress {
+	if user, _ := x.Server.Operator.FindUser("cyra"); user.Email != cyrasAddress {
 		t.Errorf("the address is %s, want %s", user.Email, cyrasAddress)
 	}
 }
@@ -86,7 +86,7 @@ func TestEmail_AnOldImportOpensNoOtherAccount(t *testing.T) {
 		}
 	}
 	x.Import(line)
-	if _, err := x.Server.Repairs().SetEmail(t.Context(), operator.Operator{}, "cyra", "new@example.com"); err != nil {
+	if _, err := x.Server.Operator.SetEmail(t.Context(), operator.Operator{}, "cyra", "new@example.com"); err != nil {
 		t.Fatal(err)
 	}
 	wantRefused("the address is free")

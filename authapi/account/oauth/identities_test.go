@@ -330,7 +330,7 @@ func FuzzOAuthCallback(f *testing.F) {
 			f.Error(err)
 		}
 	})
-	if err := srv.Maintain(context.Background()); err != nil {
+	if err := srv.Operator.Maintain(context.Background()); err != nil {
 		f.Fatal(err)
 	}
 	get := func(uri, cookie string) *fasthttp.Response {

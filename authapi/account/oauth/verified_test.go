@@ -12,7 +12,7 @@ import (
 
 func wantVerified(x *apitest.OAuth, name string, verified, locked bool) {
 	x.T.Helper()
-	if user, err := x.Server.FindUser(name); err != nil || user.EmailVerified != verified || user.MustVerifyEmail != locked {
+	if user, err := x.Server.Operator.FindUser(name); err != nil || user.EmailVerified != verified || user.MustVerifyEmail != locked {
 		x.T.Errorf("%s is %+v (%v), want verified = %t and locked = %t", name, user, err, verified, locked)
 	}
 }
@@ -87,10 +87,10 @@ func TestVerified_DecidesWhoCanLoseTheAddress(t *testing.T) {
 		sendClaims(x, jwt.MapClaims{"email_verified": true, "hd": "example.com"})
 		return x.SignIn(x.Browser(), "google", "?take_email=true")
 	}
-	if _, err := x.Server.Repairs().CreateUser(t.Context(), apitest.Operator, "bob", "bob@example.com", true); err != nil {
+	if _, err := x.Server.Operator.CreateUser(t.Context(), apitest.Operator, "bob", "bob@example.com", true); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := x.Server.Repairs().SetVerifiedEmail(t.Context(), apitest.Operator, x.Register().ID, "ada@example.com"); err != nil {
+	if _, err := x.Server.Operator.SetVerifiedEmail(t.Context(), apitest.Operator, x.Register().ID, "ada@example.com"); err != nil {
 		t.Fatal(err)
 	}
 	wantVerified(x, "bob", true, false)

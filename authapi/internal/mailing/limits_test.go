@@ -12,7 +12,6 @@ import (
 	"sluice/authapi/apiconfig"
 	"sluice/authapi/apitest"
 	"sluice/authapi/internal/mail/mailtest"
-	"sluice/authapi/internal/testhook"
 	"sluice/authapi/policy"
 	"sluice/raftfsm/state"
 )
@@ -212,7 +211,7 @@ func TestLimits_ADroppedMailIsRefundedInTheNextHour(t *testing.T) {
 	for range 5 {
 		s.Want(s.Send("POST", "/api/v1/auth/password/forgot", "", object{"email": "owner@example.com"}), 202, "")
 	}
-	testhook.Inspect(s.Server).AwaitAccounts()
+	s.Server.Accounts.Wait()
 	s.Clock.Advance(2 * time.Minute)
 	s.inbox.Refuse(mailtest.Recipient, 550, [3]int{5, 2, 0}, "never")
 	s.AwaitMail()

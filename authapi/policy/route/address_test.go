@@ -69,7 +69,7 @@ func TestAnonymousLimit_AndExemptNetworks(t *testing.T) {
 		body := apitest.Encode(map[string]any{"credential": "wrong", "route": test.route, "ip": test.from})
 		for range 12 {
 			d := &edge.Description{Method: "GET", Host: "a", Path: test.route, Source: netip.MustParseAddr(test.from)}
-			if s.Server.CheckDescribed(d).Status == 200 {
+			if s.Server.Edge.CheckDescribed(d).Status == 200 {
 				described++
 			}
 			if a := s.Do("POST", "/api/v1/keys/verify", body, "X-API-Key", key); a.Status == 200 && a.Object(t)["code"] != "rate_limit_exceeded" {
@@ -80,7 +80,7 @@ func TestAnonymousLimit_AndExemptNetworks(t *testing.T) {
 			t.Errorf("%+v: Envoy got %d, and keys/verify %d", test, described, verified)
 		}
 	}
-	subject, err := s.Server.Subject(office)
+	subject, err := s.Server.Operator.Subject(office)
 	if err != nil || !strings.Contains(subject.Note, "exempt_networks") || subject.Buckets[3].Route != "/health" {
 		t.Errorf("explained as %+v, %v", subject, err)
 	}

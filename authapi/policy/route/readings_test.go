@@ -74,7 +74,7 @@ func FuzzReadings(f *testing.F) {
 			prefixes = append(prefixes, "/shop") // the application gets the same path
 		}
 		for _, prefix := range prefixes {
-			if a := srv.CheckDescribed(&edge.Description{Method: "GET", Host: "a", Path: prefix + path}); a.Status != 200 {
+			if a := srv.Edge.CheckDescribed(&edge.Description{Method: "GET", Host: "a", Path: prefix + path}); a.Status != 200 {
 				continue
 			}
 			for _, text := range naive(path) {
@@ -101,7 +101,7 @@ func BenchmarkReadings(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				if a := srv.CheckDescribed(&edge.Description{Method: "GET", Host: "a", Path: path}); a.Status != 200 {
+				if a := srv.Edge.CheckDescribed(&edge.Description{Method: "GET", Host: "a", Path: path}); a.Status != 200 {
 					b.Fatal(a.Status)
 				}
 			}

@@ -97,7 +97,7 @@ func (s *shop) ways(t *testing.T, r request) map[string]string {
 			d.Headers = append(d.Headers, web.HeaderPair{Name: name, Value: value})
 		}
 	}
-	switch a := s.Server.CheckDescribed(d); a.Status {
+	switch a := s.Server.Edge.CheckDescribed(d); a.Status {
 	case 200:
 		got["grpc"] = "200"
 	default:
@@ -183,7 +183,7 @@ func TestNeed_HeadMeetsBothRules(t *testing.T) {
 		"events:read triggers:read": {"after": 200, "before": 200},
 	} {
 		key := s.PutKey(nil, strings.Fields(scopes)...)
-		report, err := s.Server.CheckCredential(key)
+		report, err := s.Server.Edge.CheckCredential(key)
 		if err != nil || len(report.Rules) != 4 {
 			t.Fatalf("got the report %+v and %v, want four rules", report, err)
 		}
@@ -223,7 +223,7 @@ func TestNeed_NoMethod(t *testing.T) {
 				t.Errorf("%s, %s: %d, want %d; %s", name, way, a.Status, test.want, a.Body)
 			}
 		}
-		a := s.Server.CheckDescribed(&edge.Description{Path: "/orders", Headers: []web.HeaderPair{{Name: "x-api-key", Value: key}}})
+		a := s.Server.Edge.CheckDescribed(&edge.Description{Path: "/orders", Headers: []web.HeaderPair{{Name: "x-api-key", Value: key}}})
 		if a.Status != test.want {
 			t.Errorf("%s, grpc: %d, want %d; %s", name, a.Status, test.want, a.Body)
 		}
@@ -420,7 +420,7 @@ func TestNeed_Hosts(t *testing.T) {
 			t.Errorf("%s without a host: %d, want %d; %s", way, a.Status, want, a.Body)
 		}
 	}
-	if a := s.Server.CheckDescribed(&edge.Description{Method: "GET", Path: "/cart"}); a.Status != 403 {
+	if a := s.Server.Edge.CheckDescribed(&edge.Description{Method: "GET", Path: "/cart"}); a.Status != 403 {
 		t.Errorf("grpc without a host: %d; %s", a.Status, a.Body)
 	}
 }

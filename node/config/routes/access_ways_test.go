@@ -57,7 +57,7 @@ func newWays(t *testing.T) *ways {
 }
 
 func (w *ways) startGRPC(t *testing.T) {
-	server, listener := grpcapi.New(grpcapi.Config{API: w.Server}), apitest.Listen(t)
+	server, listener := grpcapi.New(w.Server.GRPC(grpcapi.Config{})), apitest.Listen(t)
 	done := make(chan error, 1)
 	go func() { done <- server.Serve(listener) }()
 	conn, err := grpc.NewClient(listener.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))

@@ -92,7 +92,7 @@ func (s *Service) serveRooms(context.Context, string, struct{}) (rooms []room, e
 	list := l.Crowding()
 	for _, c := range list[:min(len(list), maxCustomers)] {
 		r := room{Tenant: c.Tenant, Buckets: c.Buckets, Debts: c.Debts, Quotas: c.Quotas}
-		r.Issuer, r.Name = s.cfg.API().ForeignCustomer(c.Tenant)
+		r.Issuer, r.Name = s.cfg.API().Credentials.ForeignCustomer(c.Tenant)
 		rooms = append(rooms, r)
 	}
 	return rooms, nil

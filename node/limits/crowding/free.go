@@ -90,7 +90,7 @@ func (s *Service) resolve(subject string) (target, error) {
 	}
 	// FindUser comes first because it catches up with the leader. But an organization's id takes precedence, because a user name can
 	// look like such an id.
-	user, userErr := s.cfg.API().FindUser(subject)
+	user, userErr := s.cfg.API().Operator.FindUser(subject)
 	view := s.cfg.FSM.View()
 	org, err := organization.Read(view, subject)
 	if err != nil {

@@ -26,7 +26,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/authapi"
 	"sluice/authapi/operator"
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
@@ -45,8 +44,8 @@ type Config struct {
 	Data       *datadir.Dir
 	Replica    *consensus.Replica
 	Membership *membership.Membership
-	API        func() *authapi.Server // the API's server, which exists before Raft starts
-	Context    context.Context        // ends with the node
+	Operator   func() *operator.Service // it exists before Raft starts
+	Context    context.Context          // ends with the node
 	// PreviousCluster is true if the node accepts a previous cluster secret. The status shows that beside the keys.
 	PreviousCluster bool
 }
@@ -58,7 +57,7 @@ type Rotation struct {
 	data       *datadir.Dir
 	replica    *consensus.Replica
 	membership *membership.Membership
-	api        func() *authapi.Server
+	operator   func() *operator.Service
 	ctx        context.Context
 
 	previousCluster bool
@@ -73,7 +72,7 @@ type Rotation struct {
 // New returns the rotation of the keys that c.Sealer holds.
 func New(c Config) *Rotation {
 	return &Rotation{
-		log: c.Log, sealer: c.Sealer, data: c.Data, replica: c.Replica, membership: c.Membership, api: c.API, ctx: c.Context,
+		log: c.Log, sealer: c.Sealer, data: c.Data, replica: c.Replica, membership: c.Membership, operator: c.Operator, ctx: c.Context,
 		previousCluster: c.PreviousCluster,
 	}
 }
@@ -85,7 +84,7 @@ func (ks *Rotation) Sealing() *peer.Sealing {
 	if k := ks.replica.Running(); k == nil || !k.Leads() {
 		return out
 	}
-	if r, ok := ks.api().Resealing(); ok {
+	if r, ok := ks.operator().Resealing(); ok {
 		out.Known, out.Records, out.Checked, out.Resealed, out.Unopenable, out.Done = true, r.Records, r.Checked, r.Resealed, r.Unopenable, r.Done
 		out.CheckedAt = r.CheckedAt.UnixMilli()
 	}
@@ -113,7 +112,7 @@ func (ks *Rotation) Reload(next config.Config) (undo func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := ks.api().CheckSecrets(); err != nil {
+	if err := ks.operator().CheckSecrets(); err != nil {
 		undo()
 		return nil, fmt.Errorf("%w: something is still sealed under a key that is not among them (`sluice secret status`)", err)
 	}
@@ -137,7 +136,7 @@ func (ks *Rotation) mayDropKeys(keys [][]byte) error {
 // Adopt switches to the key that the replicated state selects.
 func (ks *Rotation) Adopt() {
 	before := ks.sealer.Ring().InUse()
-	err := ks.api().UseSecretsKey()
+	err := ks.operator().UseSecretsKey()
 	if ks.secretsAmiss.Swap(err != nil) != (err != nil) && err != nil {
 		ks.log.Error("secrets are sealed under a key that this node does not hold", "component", "secrets", "error", err)
 	}
@@ -245,7 +244,7 @@ func (ks *Rotation) Rotate(ctx context.Context, by operator.Operator, force bool
 			return adminapi.RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("%s does not hold the key %s yet", id, configured.Name()))
 		}
 	}
-	if err := ks.api().RotateSecretsKey(ctx, by, configured.Name(), configured.Seal); err != nil {
+	if err := ks.operator().RotateSecretsKey(ctx, by, configured.Name(), configured.Seal); err != nil {
 		return adminapi.RotatedSecrets{}, err
 	}
 	ks.log.Info("key for secrets at rest rotated", "component", "secrets", "key", configured.Name(), "before", inUse.Name())

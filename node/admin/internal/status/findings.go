@@ -92,13 +92,13 @@ func (a *Inspector) serveFindings(context.Context, string, struct{}) (findings, 
 	found := findings{Hidden: a.settings.HiddenSections(), Outages: a.outages()}
 	found.setWarnings(api)
 	found.Mail, found.Domains = a.mailFindings(), a.domains.Status()
-	found.Issuers = issuerFindings(api.Issuers())
-	found.DefaultCosts = defaultCostFindings(api.DefaultCosts())
+	found.Issuers = issuerFindings(api.Credentials.Issuers().Counts())
+	found.DefaultCosts = defaultCostFindings(api.Gateway.DefaultCosts())
 	found.SettingsDigest, found.SectionDigests = a.settings.Digests()
 	// A build between two releases has the version of the first, but may list the sections in another way.
 	found.SettingsDigest += fmt.Sprint(" at level ", state.Level)
 	found.AccessDigests = a.settings.AccessDigests()
-	for _, u := range api.Upstreams() {
+	for _, u := range api.Gateway.Upstreams() {
 		if u.Failure != "" && len(found.Upstreams) < maxFailingUpstreams {
 			found.Upstreams = append(found.Upstreams, failingUpstream{
 				Route: logging.Clip(u.Route, maxUpstreamText), URL: logging.Clip(u.URL, maxUpstreamText), Failure: u.Failure, Silent: u.Silent,

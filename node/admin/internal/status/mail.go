@@ -21,7 +21,7 @@ type mailFindings struct {
 
 // mailFindings returns nil if this node sends no mail.
 func (a *Inspector) mailFindings() *mailFindings {
-	sender := a.api().Mail()
+	sender := a.api().Mail
 	if sender == nil {
 		return nil
 	}

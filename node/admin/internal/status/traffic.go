@@ -19,9 +19,9 @@ import (
 func (f *findings) setWarnings(api *authapi.Server) {
 	f.Warnings = map[string][]string{}
 	for _, kind := range warning.Kinds {
-		for _, subject := range api.Warnings().Subjects(kind) {
+		for _, subject := range api.Warnings.Subjects(kind) {
 			if kind.Status != "" {
-				f.Warnings[kind.Code] = append(f.Warnings[kind.Code], logging.Clip(api.Warnings().Described(kind, subject), maxUpstreamText))
+				f.Warnings[kind.Code] = append(f.Warnings[kind.Code], logging.Clip(api.Warnings.Described(kind, subject), maxUpstreamText))
 			}
 		}
 	}
