@@ -21,8 +21,7 @@ import (
 // oldClusters are stopped clusters of three below the floor. Node 2 lags, and node 3 has lost its database.
 var oldClusters = []string{"clusters/6fac684-three", "clusters/1ad7ded-three"}
 
-// wantOldDataWhole checks every node of such a cluster. Its last key is one that node 2 has missed. That key has a limit of 100 a year,
-// of which it has spent 30.
+// wantOldDataWhole checks every node of such a cluster. Its last key is one that node 2 has missed. That key has a limit of 100 a year.
 func wantOldDataWhole(c harness.Control, keys releaseData) {
 	t := c.T
 	t.Helper()
@@ -41,14 +40,18 @@ func wantOldDataWhole(c harness.Control, keys releaseData) {
 	if keys.At.Year() != time.Now().UTC().Year() {
 		return
 	}
+	organization := harness.Must(t, c.URLs[0], whoHas(keys.Others[0]), http.StatusOK).Field(t, "auth", "organization_id")
+	c.Run(1, "org", "set-seller", organization)
+	check := harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Key: keys.Others[0], Address: harness.NewAddress()}
+	wantSameContents(c, "after the organization has become a seller")
 	passed := 0
 	for i := range 120 {
-		if harness.Passes(t, c.URLs[i%len(c.URLs)], whoHas(keys.Others[0])) {
+		if harness.Passes(t, c.URLs[i%len(c.URLs)], check) {
 			passed++
 		}
 	}
-	if passed > 70 || passed < keys.LeastLeft {
-		t.Errorf("%d requests pass the quota, want from %d to 70", passed, keys.LeastLeft)
+	if most := 100 - keys.Spent; passed > most || passed < keys.LeastLeft {
+		t.Errorf("%d requests pass the quota, want from %d to %d", passed, keys.LeastLeft, most)
 	}
 }
 

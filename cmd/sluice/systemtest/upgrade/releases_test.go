@@ -67,8 +67,9 @@ type releaseData struct {
 	Revoked string `json:"revoked_key"`
 	Child   string `json:"child_key"` // made by the revoked one; "": none
 
-	// At is when a cluster of three was made. LeastLeft is the least that its quota must still admit.
+	// At is when a cluster of three was made. Its quota has admitted Spent, and must still admit LeastLeft.
 	At        time.Time
+	Spent     int `json:"spent"`
 	LeastLeft int `json:"least_left"`
 
 	// An archive has those of these parts that it was made with, or has taken over from its predecessor.

@@ -12,6 +12,7 @@ import (
 	"path"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -86,6 +87,8 @@ func TestUpgrade_InitWritesTheSameSettings_Long(t *testing.T) {
 	}
 }
 
+var readsCosts = regexp.MustCompile(`cost_header|cost_fields|token_prices|tag_field|tag_header`)
+
 // compareSettings compares what `sluice config show` prints in both releases. It reports whether the previous one loads the text.
 // A setting that is new must be unset.
 func compareSettings(t *testing.T, before string, f harness.Fence, variables []string) (loads bool) {
@@ -98,7 +101,7 @@ func compareSettings(t *testing.T, before string, f harness.Fence, variables []s
 	if err != nil {
 		return false
 	}
-	got, err := effectiveValues(t, harness.Binary(), file, variables)
+	got, err := effectiveValues(t, harness.Binary(), file, append([]string{"SLUICE_EDITION=2027"}, variables...))
 	if err != nil {
 		t.Errorf("%s: %v\n%s", f.Place, err, f.Text)
 		return true
@@ -106,7 +109,9 @@ func compareSettings(t *testing.T, before string, f harness.Fence, variables []s
 	for key, value := range want {
 		// That release prints false for these two if they are left out, which now means something else.
 		leftOut := (key == "auth.invitations" || key == "http.proxy_protocol") && got[key] == nil && value == false
-		if key != "edition" && !leftOut && !reflect.DeepEqual(got[key], value) {
+		// The changelog names this default of routes that read costs.
+		waitsLonger := strings.HasSuffix(key, "timeout") && value == "30s" && got[key] == "10m" && readsCosts.MatchString(f.Text)
+		if key != "edition" && !leftOut && !waitsLonger && !reflect.DeepEqual(got[key], value) {
 			t.Errorf("%s: %s is %v, and was %v", f.Place, key, got[key], value)
 		}
 	}
