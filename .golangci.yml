@@ -117,7 +117,7 @@ linters:
       # Package limiter runs the goroutines and reads the clock for the packages below it. Those get the time as an argument.
       # Package longtest only supports tests.
       - linters: [forbidigo]
-        path: ^(limiter/[a-z_]*|limiter/longtest/longtest|limiter/internal/clock/clock|raftfsm/logstore/[a-z_]*)\.go$
+        path: ^(limiter/[a-z_]*|limiter/base/longtest/longtest|limiter/internal/clock/clock|raftfsm/logstore/[a-z_]*)\.go$
       # The simulator draws its schedules from a seed. It reads no clock either.
       - linters: [forbidigo]
         path: ^limiter/internal/sim/

@@ -2,7 +2,7 @@
 // configured upstreams, and the documents that describe them.
 //
 // Start with [New], which takes everything a [Server] needs as a [Config], and [Server.Serve]. What the handlers read
-// and change of the cluster is behind four interfaces (cluster.State, cluster.Cluster, policy.Limits, credential.Sealer); package
+// and change of the cluster is behind four interfaces (replica.State, replica.Cluster, policy.Limits, credential.Sealer); package
 // authtest has fakes of all four.
 //
 // Every response is well-formed and carries a request id, whatever went wrong. All responses except those of /livez and /readyz
@@ -14,10 +14,3 @@
 // It only puts the API together (build.go). The packages below it do the work, and their package comments explain the design.
 // CONTRIBUTING.md lists them.
 package authapi
-
-import (
-	"sluice/authapi/internal/queue"
-)
-
-// QueueCount is the state of a bounded queue, for the metrics.
-type QueueCount = queue.Count

@@ -7,26 +7,26 @@ import (
 	"time"
 
 	"sluice/authapi/account"
+	"sluice/authapi/account/mailing"
 	"sluice/authapi/account/oauth"
-	"sluice/authapi/account/password"
-	"sluice/authapi/cluster"
+	"sluice/authapi/account/organization"
+	"sluice/authapi/base/smtp"
+	"sluice/authapi/billing/owner"
+	"sluice/authapi/billing/prepaid"
+	"sluice/authapi/billing/usage"
+	"sluice/authapi/check/ratelimit"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 	"sluice/authapi/edge/browser"
 	"sluice/authapi/edge/conn"
 	"sluice/authapi/edge/idempotency"
-	"sluice/authapi/explain"
 	"sluice/authapi/gateway"
-	"sluice/authapi/internal/mail"
-	"sluice/authapi/internal/mailing"
 	"sluice/authapi/operator"
-	"sluice/authapi/organization"
-	"sluice/authapi/owner"
+	"sluice/authapi/operator/explain"
+	"sluice/authapi/password"
 	"sluice/authapi/policy"
-	"sluice/authapi/prepaid"
-	"sluice/authapi/ratelimit"
-	"sluice/authapi/usage"
-	"sluice/authapi/warning"
+	"sluice/authapi/replica"
+	"sluice/authapi/traffic/warning"
 	"sluice/raftfsm/state"
 )
 
@@ -81,8 +81,8 @@ func (s *Server) buildEdge() (err error) {
 		Refused: func(addr netip.Addr) { s.Edge.NoteTooManyConnections(addr) },
 	})
 	s.Shadows = policy.NewShadows(cfg.Limits, cfg.Logger)
-	s.cluster = cluster.New(cfg.Cluster, cfg.Logger)
-	s.Incidents = cluster.NewIncidents(s.cluster, cfg.State, cfg.Clock, cfg.Logger)
+	s.cluster = replica.New(cfg.Cluster, cfg.Logger)
+	s.Incidents = replica.NewIncidents(s.cluster, cfg.State, cfg.Clock, cfg.Logger)
 	s.Credentials, err = credential.New(credential.Config{
 		State: cfg.State, Limits: cfg.Limits, Sealer: cfg.Sealer, IssuerDir: cfg.IssuerDir, IssuerPeers: cfg.IssuerPeers, Logger: cfg.Logger,
 		Warnings: s.Warnings, Auth: cfg.Auth, HTTP: listener,
@@ -105,7 +105,7 @@ func (s *Server) buildEdge() (err error) {
 func (s *Server) buildMail() (err error) {
 	cfg := &s.cfg
 	if m := cfg.Mail; m.URL != "" {
-		s.Mail, err = mail.New(mail.Config{URL: m.URL, Password: m.Password, RootCAs: m.RootCAs, From: m.From, Logger: cfg.Logger})
+		s.Mail, err = smtp.New(smtp.Config{URL: m.URL, Password: m.Password, RootCAs: m.RootCAs, From: m.From, Logger: cfg.Logger})
 	}
 	s.mailing = mailing.New(mailing.Config{
 		Sender: s.Mail, Link: cfg.Mail.Link, State: cfg.State, Limits: cfg.Limits, Incidents: s.Incidents, Refusals: s.Edge.Refusals(),

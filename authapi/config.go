@@ -11,24 +11,24 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"sluice/authapi/account/oauth"
-	"sluice/authapi/account/password"
 	"sluice/authapi/apiconfig"
-	"sluice/authapi/cluster"
+	"sluice/authapi/billing/usage"
 	"sluice/authapi/credential"
-	"sluice/authapi/edge/identity"
-	"sluice/authapi/explain"
 	"sluice/authapi/gateway"
 	"sluice/authapi/issuer"
+	"sluice/authapi/operator/explain"
+	"sluice/authapi/password"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
-	"sluice/authapi/usage"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
+	"sluice/authapi/web/identity"
 )
 
 // Config is everything a Server needs. It is taken by value and frozen.
 type Config struct {
-	State   cluster.State
-	Cluster cluster.Cluster
+	State   replica.State
+	Cluster replica.Cluster
 	Limits  policy.Limits
 	Sealer  credential.Sealer
 	// HashWorker hashes passwords outside this process. If it is nil, the server hashes them itself.
@@ -39,7 +39,7 @@ type Config struct {
 	// Dial connects the gateway to an upstream. Only tests set it, because a fake clock needs a network in memory.
 	Dial gateway.Dial
 
-	Clock   cluster.Clock // nil: time.Now
+	Clock   replica.Clock // nil: time.Now
 	Logger  *slog.Logger  // nil: discards
 	Tracer  trace.Tracer  // nil: requests are not traced, and traceparent passes gateway routes as it is
 	Version string        // shown by /api/v1/health

@@ -3,10 +3,10 @@ package authapi
 import (
 	"net/http"
 
-	"sluice/authapi/console"
 	"sluice/authapi/edge"
-	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
+	"sluice/authapi/web/console"
+	"sluice/authapi/web/header"
 	"sluice/raftfsm/state"
 )
 

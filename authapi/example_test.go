@@ -10,6 +10,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest/authtest"
+	"sluice/authapi/apitest/limitstest"
 	"sluice/authapi/policy"
 )
 
@@ -21,7 +22,7 @@ func ExampleNew() {
 	cfg := authapi.Config{
 		State:   cluster,
 		Cluster: cluster,
-		Limits:  authtest.NewLimits(clock),
+		Limits:  limitstest.NewLimits(clock),
 		Sealer:  authtest.NewSealer(),
 		Clock:   clock.Now,
 		Limit:   policy.DefaultLimits(),

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"sluice/authapi/cluster"
+	"sluice/authapi/base/tick"
 	"sluice/authapi/edge"
 	"sluice/authapi/edge/conn"
-	"sluice/authapi/tick"
-	"sluice/authapi/warning"
+	"sluice/authapi/replica"
+	"sluice/authapi/traffic/warning"
 )
 
 // SetDraining makes /readyz answer 503 from now on, so that load balancers stop sending requests here. Requests are
@@ -18,10 +18,10 @@ import (
 func (s *Server) SetDraining() { s.draining.Store(true) }
 
 // checks returns the node's health checks together with the server's. ready is true if no check has failed.
-func (s *Server) checks() (list []cluster.HealthCheck, ready bool) {
+func (s *Server) checks() (list []replica.HealthCheck, ready bool) {
 	list = s.cfg.Cluster.Health()
 	if s.draining.Load() || s.shutDown.Load() {
-		list = append(list[:len(list):len(list)], cluster.HealthCheck{Name: "draining", Err: errDraining})
+		list = append(list[:len(list):len(list)], replica.HealthCheck{Name: "draining", Err: errDraining})
 	}
 	if check, ok := s.ProxyCheck(); ok {
 		list = append(list[:len(list):len(list)], check)
@@ -47,8 +47,8 @@ func (s *Server) handleReadyz(c *edge.Call) error {
 }
 
 // passes reports whether /readyz returns 200 with these checks and query parameters.
-func (s *Server) passes(list []cluster.HealthCheck, noleader, fresh bool) bool {
-	fails := slices.ContainsFunc(list, func(check cluster.HealthCheck) bool { return check.Fails(noleader, fresh) })
+func (s *Server) passes(list []replica.HealthCheck, noleader, fresh bool) bool {
+	fails := slices.ContainsFunc(list, func(check replica.HealthCheck) bool { return check.Fails(noleader, fresh) })
 	return !fails && (!fresh || s.cfg.Cluster.Fresh())
 }
 
@@ -69,7 +69,7 @@ func (s *Server) review(done <-chan struct{}) {
 	}
 }
 
-func (s *Server) standing(list []cluster.HealthCheck) (standing conn.Standing) {
+func (s *Server) standing(list []replica.HealthCheck) (standing conn.Standing) {
 	switch {
 	case !s.passes(list, true, false):
 		standing = conn.Failing
@@ -160,9 +160,9 @@ func (s *Server) Serves() bool {
 }
 
 // servingChecks is checks for probes that cannot ask with ?noleader, such as those of gRPC.
-func (s *Server) servingChecks() (list []cluster.HealthCheck, serves bool) {
+func (s *Server) servingChecks() (list []replica.HealthCheck, serves bool) {
 	list, _ = s.checks()
-	return list, !slices.ContainsFunc(list, func(check cluster.HealthCheck) bool { return check.Err != nil && !check.Tolerated })
+	return list, !slices.ContainsFunc(list, func(check replica.HealthCheck) bool { return check.Err != nil && !check.Tolerated })
 }
 
 // errDraining is the reason of /readyz while the node is being shut down.
@@ -170,11 +170,11 @@ var errDraining = errors.New("shutting down")
 
 // ProxyCheck returns the health check that warns of a proxy that seems to be missing in the trusted ones. ok is false if there was
 // no sign of one in the last ten minutes. Safe for concurrent use.
-func (s *Server) ProxyCheck() (check cluster.HealthCheck, ok bool) {
+func (s *Server) ProxyCheck() (check replica.HealthCheck, ok bool) {
 	for _, kind := range warning.Kinds {
 		if kind.Check != "" && s.Warnings.IsOn(kind) {
-			return cluster.HealthCheck{Name: "trusted_proxies", Degraded: kind.Check}, true
+			return replica.HealthCheck{Name: "trusted_proxies", Degraded: kind.Check}, true
 		}
 	}
-	return cluster.HealthCheck{}, false
+	return replica.HealthCheck{}, false
 }

@@ -8,8 +8,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/cluster"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/replica"
 )
 
 // Balancers that ask by OPTIONS get what GET gives, at / too, and as often as they like.
@@ -56,14 +56,14 @@ func TestHealth_ByOptions(t *testing.T) {
 func TestHealth_NoLeader(t *testing.T) {
 	t.Parallel()
 	e := apitest.Start(t, nil)
-	electing := cluster.HealthCheck{Name: "leader", Err: errors.New("no leader known"), Electing: true}
+	electing := replica.HealthCheck{Name: "leader", Err: errors.New("no leader known"), Electing: true}
 	for name, tt := range map[string]struct {
-		checks []cluster.HealthCheck
+		checks []replica.HealthCheck
 		status int
 	}{
-		"an election":         {[]cluster.HealthCheck{electing}, 200},
-		"too long without":    {[]cluster.HealthCheck{{Name: "leader", Err: electing.Err}}, 503},
-		"another check fails": {[]cluster.HealthCheck{electing, {Name: "clock", Err: errors.New("off")}}, 503},
+		"an election":         {[]replica.HealthCheck{electing}, 200},
+		"too long without":    {[]replica.HealthCheck{{Name: "leader", Err: electing.Err}}, 503},
+		"another check fails": {[]replica.HealthCheck{electing, {Name: "clock", Err: errors.New("off")}}, 503},
 	} {
 		e.Cluster.SetHealth(tt.checks...)
 		if plain, got := e.Do("GET", "/readyz", "").Status, e.Do("GET", "/readyz?noleader", "").Status; plain != 503 || got != tt.status {
@@ -78,7 +78,7 @@ func TestHealth_NoLeader(t *testing.T) {
 func TestHealth(t *testing.T) {
 	t.Parallel()
 	e := apitest.Start(t, func(c *authapi.Config) { c.Limit.Anonymous = apitest.Rule(3) })
-	e.Cluster.SetHealth(cluster.HealthCheck{Name: "leader", Detail: "node-a"})
+	e.Cluster.SetHealth(replica.HealthCheck{Name: "leader", Detail: "node-a"})
 	for _, path := range []string{"/livez", "/readyz", "/readyz?verbose"} {
 		for range 5 {
 			a := e.Do("GET", path, "", "X-API-Key", "bad")
@@ -99,7 +99,7 @@ func TestHealth(t *testing.T) {
 	if want := `{"status":"ready","node_id":"node-a","version":"1.2.3","leader":true,"time":"2026-03-04T05:06:07Z","checks":[{"name":"leader","ok":true,"detail":"node-a"}]}`; a.Body != want {
 		t.Errorf("health = %s, want %s", a.Body, want)
 	}
-	e.Cluster.SetHealth(cluster.HealthCheck{Name: "leader", Err: errors.New("none known")}, cluster.HealthCheck{Name: "horizon"})
+	e.Cluster.SetHealth(replica.HealthCheck{Name: "leader", Err: errors.New("none known")}, replica.HealthCheck{Name: "horizon"})
 	a = e.Do("GET", "/readyz?verbose", "")
 	if want := "[-] leader: none known\n[+] horizon: ok\nnot ready\n"; a.Status != 503 || a.Body != want {
 		t.Errorf("readyz = %d %q, want 503 %q", a.Status, a.Body, want)

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"strings"
 
-	"sluice/authapi/edge/identity"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/web/identity"
 )
 
 // checkIssuers returns all mistakes in the settings of other issuers, and in what rules require of them.

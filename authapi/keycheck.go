@@ -1,6 +1,6 @@
 package authapi
 
-import "sluice/authapi/keycheck"
+import "sluice/authapi/check/keycheck"
 
 func (s *Server) keyChecks() *keycheck.Service {
 	return &keycheck.Service{

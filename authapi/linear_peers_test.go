@@ -26,7 +26,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"sluice/authapi/apitest"
-	"sluice/authapi/grpcapi"
+	"sluice/authapi/check/grpcapi"
 )
 
 // This file has the clients and the upstream of linear_test.go. Their time counts with the server's, so they parse as little as they can.

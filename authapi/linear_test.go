@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // This file tests that work grows no faster than the input. It makes inputs that are long in two ways at once, and compares the processor

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/authapi/account/organization"
 	"sluice/authapi/apitest"
-	"sluice/authapi/organization"
 	"sluice/authapi/policy"
 	"sluice/raftfsm/state"
 )

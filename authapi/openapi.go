@@ -2,8 +2,8 @@ package authapi
 
 import (
 	"sluice/authapi/edge"
-	"sluice/authapi/openapi"
 	"sluice/authapi/web"
+	"sluice/authapi/web/openapi"
 )
 
 // openAPIHandler returns the handler of GET /openapi.json.

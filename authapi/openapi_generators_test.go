@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"sluice/authapi/apitest"
-	"sluice/authapi/openapi"
+	"sluice/authapi/web/openapi"
 )
 
 // Programs make clients of the OpenAPI document. These tests hold it to what such programs need beyond a valid document.

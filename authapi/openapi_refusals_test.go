@@ -10,8 +10,8 @@ import (
 	"sluice/authapi/apiconfig"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest"
-	"sluice/authapi/openapi"
 	"sluice/authapi/policy"
+	"sluice/authapi/web/openapi"
 	"sluice/raftfsm/state"
 )
 

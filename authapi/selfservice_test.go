@@ -15,10 +15,10 @@ import (
 	"github.com/coder/websocket"
 
 	"sluice/authapi"
+	"sluice/authapi/account/organization"
 	"sluice/authapi/apitest"
-	"sluice/authapi/explain"
 	"sluice/authapi/operator"
-	"sluice/authapi/organization"
+	"sluice/authapi/operator/explain"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"

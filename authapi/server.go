@@ -13,29 +13,29 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/account"
+	"sluice/authapi/account/mailing"
 	"sluice/authapi/account/oauth"
-	"sluice/authapi/account/password"
-	"sluice/authapi/cluster"
+	"sluice/authapi/account/organization"
+	"sluice/authapi/base/queue"
+	"sluice/authapi/base/smtp"
+	"sluice/authapi/base/tick"
+	"sluice/authapi/billing/owner"
+	"sluice/authapi/billing/prepaid"
+	"sluice/authapi/billing/usage"
+	"sluice/authapi/check/grpcapi"
+	"sluice/authapi/check/ratelimit"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 	"sluice/authapi/edge/browser"
 	"sluice/authapi/edge/conn"
 	"sluice/authapi/edge/idempotency"
-	"sluice/authapi/explain"
 	"sluice/authapi/gateway"
-	"sluice/authapi/grpcapi"
-	"sluice/authapi/internal/mail"
-	"sluice/authapi/internal/mailing"
-	"sluice/authapi/internal/queue"
 	"sluice/authapi/operator"
-	"sluice/authapi/organization"
-	"sluice/authapi/owner"
+	"sluice/authapi/operator/explain"
+	"sluice/authapi/password"
 	"sluice/authapi/policy"
-	"sluice/authapi/prepaid"
-	"sluice/authapi/ratelimit"
-	"sluice/authapi/tick"
-	"sluice/authapi/usage"
-	"sluice/authapi/warning"
+	"sluice/authapi/replica"
+	"sluice/authapi/traffic/warning"
 )
 
 // Server serves the public HTTP API of one node. Its exported fields are its parts, which [New] sets. Give a caller the part that it
@@ -50,17 +50,17 @@ type Server struct {
 	Gateway     *gateway.Gateway
 	Checks      *ratelimit.Service
 	Accounts    *account.Service
-	Mail        *mail.Sender     // nil without [mail]
+	Mail        *smtp.Sender     // nil without [mail]
 	Exports     *queue.Semaphore // of audit logs on their way to clients
 	Usage       *usage.Service
 	Warnings    *warning.Recorder
-	Incidents   *cluster.Incidents
+	Incidents   *replica.Incidents
 	Operator    *operator.Service
 	Balances    *operator.Balances
 	Explain     *explain.Service
 
 	cfg           Config
-	cluster       *cluster.Client
+	cluster       *replica.Client
 	mailing       *mailing.Service
 	idempotency   *idempotency.Store
 	organizations *organization.Service
@@ -85,7 +85,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	s.stop = cancel
-	s.workers.Go(func() { flushLoop(ctx, cluster.IncidentTick, s.Incidents.Flush) })
+	s.workers.Go(func() { flushLoop(ctx, replica.IncidentTick, s.Incidents.Flush) })
 	s.workers.Go(func() { s.cluster.ReleaseAbandoned(ctx) })
 	s.workers.Go(func() { s.Passwords.Survey(ctx) })
 	return s, nil

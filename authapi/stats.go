@@ -1,17 +1,18 @@
 package authapi
 
 import (
-	"sluice/authapi/cluster"
+	"sluice/authapi/base/queue"
+	"sluice/authapi/replica"
 )
 
 // Queues returns the figures of the API's bounded queues.
-func (s *Server) Queues() []QueueCount {
+func (s *Server) Queues() []queue.Count {
 	requests, webSockets := s.Gateway.Queues()
 	reports, exports := s.Usage.Queues()
-	return []QueueCount{s.Passwords.Queue(), s.cluster.Queue(), s.Edge.Queue(), s.Exports.Count(), s.Shadows.Queue(), requests, webSockets, reports, exports}
+	return []queue.Count{s.Passwords.Queue(), s.cluster.Queue(), s.Edge.Queue(), s.Exports.Count(), s.Shadows.Queue(), requests, webSockets, reports, exports}
 }
 
 // RefusedRequests calls [refusal.Memory.Entries].
-func (s *Server) RefusedRequests(id string) []cluster.AuditEntry {
+func (s *Server) RefusedRequests(id string) []replica.AuditEntry {
 	return s.Edge.Refusals().Entries(id, s.cfg.NodeID)
 }

@@ -12,8 +12,8 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy"
 	"sluice/limiter"
+	"sluice/limiter/base/longtest"
 	"sluice/limiter/calendar"
-	"sluice/limiter/longtest"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )

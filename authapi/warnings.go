@@ -4,7 +4,7 @@ import (
 	"net/http"
 
 	"sluice/authapi/edge"
-	"sluice/authapi/internal/consequence"
+	"sluice/authapi/operator/consequence"
 	"sluice/authapi/web"
 )
 

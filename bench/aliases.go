@@ -1,14 +1,14 @@
 package bench
 
 import (
-	"sluice/bench/internal/accuracy"
-	"sluice/bench/internal/apiclient"
-	"sluice/bench/internal/capacity"
-	"sluice/bench/internal/compare"
-	"sluice/bench/internal/load"
-	"sluice/bench/internal/option"
-	"sluice/bench/internal/report"
-	"sluice/bench/internal/stats"
+	"sluice/bench/accuracy"
+	"sluice/bench/apiclient"
+	"sluice/bench/capacity"
+	"sluice/bench/compare"
+	"sluice/bench/load"
+	"sluice/bench/option"
+	"sluice/bench/report"
+	"sluice/bench/stats"
 )
 
 // This file keeps the names that releases have exported. Do not add a name: a new benchmark is a package beside floor.

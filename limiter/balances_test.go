@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"sluice/limiter/allowance"
-	"sluice/limiter/balance"
 	"sluice/limiter/internal/sim"
 	"sluice/limiter/quota"
+	"sluice/limiter/quota/balance"
 )
 
 var (

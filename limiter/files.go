@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"sluice/limiter/durable"
+	"sluice/limiter/base/durable"
 	"sluice/limiter/internal/clock"
 	"sluice/limiter/internal/mapped"
 	"sluice/limiter/internal/table"

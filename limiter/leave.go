@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"sluice/limiter/base/durable"
 	"sluice/limiter/calendar"
-	"sluice/limiter/durable"
 	"sluice/limiter/internal/clock"
 	"sluice/limiter/internal/ledger"
 	"sluice/limiter/internal/roster"

@@ -9,9 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"sluice/limiter/base/longtest"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/sim"
-	"sluice/limiter/longtest"
 )
 
 // testNet joins limiters in one process: packets are handed over by goroutines, after a little while.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"sluice/limiter/allowance"
-	"sluice/limiter/durable"
+	"sluice/limiter/base/durable"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"sluice/limiter/base/durable"
 	"sluice/limiter/calendar"
-	"sluice/limiter/durable"
 	"sluice/limiter/internal/clock"
 	"sluice/limiter/internal/mapped"
 	"sluice/limiter/internal/rule"

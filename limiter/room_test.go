@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // tenantCluster is three nodes with files and room for 4,096 buckets, at the level at which packets name tenants. It runs in a

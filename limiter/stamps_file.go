@@ -8,7 +8,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"sluice/limiter/durable"
+	"sluice/limiter/base/durable"
 	"sluice/limiter/internal/clock"
 )
 

@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/limiter/durable"
+	"sluice/limiter/base/durable"
 	"sluice/limiter/internal/clock"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/standin"

@@ -10,7 +10,7 @@ import (
 
 	"sluice/authapi/operator"
 	"sluice/authapi/web"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node/adminapi"
 	"sluice/node/nodetest"
 )

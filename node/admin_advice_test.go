@@ -11,13 +11,13 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node"
 	"sluice/node/adminapi"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/nodetest"
 	"sluice/node/nodetest/dnstest"
-	"sluice/node/tomlfile"
 )
 
 // advised waits until a member's status has this may_fail and a line of advice with all the parts. It returns that line.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node/adminapi"
 	"sluice/node/nodetest"
 	"sluice/raftfsm/state"

@@ -9,12 +9,13 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/authapi/explain"
-	"sluice/limiter/longtest"
+	"sluice/authapi/operator/explain"
+	"sluice/limiter/base/longtest"
 	"sluice/node"
+	"sluice/node/admin/history"
 	"sluice/node/adminapi"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
-	"sluice/node/metrics/history"
 	"sluice/node/nodetest"
 	"sluice/node/secret"
 )
@@ -60,7 +61,7 @@ func TestConsole_OperatorsSessions_Long(t *testing.T) {
 	t.Parallel()
 	read := secret.New()
 	c := nodetest.Start(t, 2, nodetest.WithConfig(func(_ int, cfg *config.Config) {
-		cfg.Admin.Listen, cfg.Admin.ReadToken = "127.0.0.1:0", secret.Secret(read)
+		cfg.Admin.Listen, cfg.Admin.ReadToken = "127.0.0.1:0", tomlfile.Secret(read)
 	}))
 	a, b := c.Members[0], c.Members[1]
 	const signIn, status, ask, question = "POST /console/session", "GET /v1/cluster", "POST /v1/why", `{"subject":"192.0.2.1"}`
@@ -113,7 +114,7 @@ func TestConsole_OperatorsSessions_Long(t *testing.T) {
 	})
 
 	next := a.Config
-	next.Admin.ReadToken = secret.Secret(secret.New())
+	next.Admin.ReadToken = tomlfile.Secret(secret.New())
 	if err := a.Node.Reload(func() (config.Config, error) { return next, nil }); err != nil {
 		t.Fatal(err)
 	}

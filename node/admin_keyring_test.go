@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node/adminapi"
 	"sluice/node/config"
 	"sluice/node/nodetest"

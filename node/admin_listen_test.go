@@ -20,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/nodetest"
 	"sluice/node/secret"
@@ -85,7 +86,7 @@ func TestAdmin_OnAUnixSocket(t *testing.T) {
 	path := filepath.Join(dir, "admin.sock")
 	token := secret.New()
 	c := nodetest.Start(t, 1, nodetest.WithConfig(func(_ int, cfg *config.Config) {
-		cfg.Admin.Listen, cfg.Admin.LocalRole, cfg.Admin.Token = "unix:"+path, "read", secret.Secret(token)
+		cfg.Admin.Listen, cfg.Admin.LocalRole, cfg.Admin.Token = "unix:"+path, "read", tomlfile.Secret(token)
 	}))
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", path)

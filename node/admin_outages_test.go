@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi/explain"
+	"sluice/authapi/operator/explain"
 	"sluice/node/adminapi"
 	"sluice/node/config"
 	"sluice/node/datadir"

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/nodetest"
-	"sluice/node/tomlfile"
 	"sluice/raftfsm/state"
 )
 

@@ -11,15 +11,15 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi/explain"
-	"sluice/authapi/usage"
-	"sluice/limiter/longtest"
+	"sluice/authapi/billing/usage"
+	"sluice/authapi/operator/explain"
+	"sluice/limiter/base/longtest"
 	"sluice/node/adminapi"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/config/routes"
 	"sluice/node/datadir"
 	"sluice/node/nodetest"
-	"sluice/node/tomlfile"
 )
 
 // customer has a key whose owner may spend 1,000 units a year. The window is a year so that it hardly ever ends during a test.

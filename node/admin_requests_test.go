@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node/adminapi"
 	"sluice/node/nodetest"
 )

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"sluice/authapi/apitest/authtest/issuertest"
-	"sluice/authapi/explain"
-	"sluice/authapi/warning"
+	"sluice/authapi/operator/explain"
+	"sluice/authapi/traffic/warning"
 	"sluice/node/adminapi"
 	"sluice/node/config"
 	"sluice/node/nodetest"

@@ -4,12 +4,12 @@ import (
 	"context"
 	"slices"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
+	"sluice/authapi/replica"
 	"sluice/limiter"
-	"sluice/node/consensus"
-	"sluice/node/gossip"
+	"sluice/node/cluster/consensus"
+	"sluice/node/cluster/gossip"
 	"sluice/node/limits"
 	"sluice/node/membership"
 	"sluice/node/secret"
@@ -24,7 +24,7 @@ type apiCluster struct {
 	membership *membership.Membership
 	settings   *settings.Live
 	clusterID  func() string
-	health     func() []cluster.HealthCheck
+	health     func() []replica.HealthCheck
 
 	servesWithoutLeader bool
 }
@@ -34,13 +34,13 @@ func (a *apiCluster) bound(ctx context.Context) (context.Context, context.Cancel
 	if !a.servesWithoutLeader {
 		return ctx, func() {}
 	}
-	return a.replica.UntilLeaderless(ctx, cluster.ErrNoLeader)
+	return a.replica.UntilLeaderless(ctx, replica.ErrNoLeader)
 }
 
 // Propose implements authapi.Cluster.
 func (a *apiCluster) Propose(ctx context.Context, requestID [16]byte, cmd state.Command) (state.Result, error) {
 	if a.servesWithoutLeader && a.replica.Leaderless() {
-		return state.Result{}, cluster.ErrNoLeader
+		return state.Result{}, replica.ErrNoLeader
 	}
 	ctx, cancel := a.bound(ctx)
 	defer cancel()
@@ -73,7 +73,7 @@ func (a *apiCluster) CatchUp(ctx context.Context) error {
 	return a.replica.Freshness().CatchUp(ctx)
 }
 
-// CatchUpQuietly implements cluster.Cluster.
+// CatchUpQuietly implements replica.Cluster.
 func (a *apiCluster) CatchUpQuietly(ctx context.Context) error {
 	ctx, cancel := a.bound(ctx)
 	defer cancel()
@@ -93,12 +93,12 @@ func (a *apiCluster) Leader() bool {
 func (a *apiCluster) Sole() bool { return a.membership.Sole() }
 
 // Health implements authapi.Cluster.
-func (a *apiCluster) Health() []cluster.HealthCheck { return a.health() }
+func (a *apiCluster) Health() []replica.HealthCheck { return a.health() }
 
 // What this package hands to authapi.
 var (
-	_ cluster.State     = (*raftfsm.View)(nil)
-	_ cluster.Cluster   = (*apiCluster)(nil)
+	_ replica.State     = (*raftfsm.View)(nil)
+	_ replica.Cluster   = (*apiCluster)(nil)
 	_ policy.Limits     = (*limits.Limits)(nil)
 	_ credential.Sealer = (*secret.Sealer)(nil)
 

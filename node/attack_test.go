@@ -20,7 +20,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node/config"
 	"sluice/node/nodetest"
 	"sluice/raftfsm/state"

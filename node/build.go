@@ -10,28 +10,28 @@ import (
 	"time"
 
 	"sluice/authapi"
-	"sluice/authapi/cluster"
 	"sluice/authapi/operator"
+	"sluice/authapi/replica"
 	"sluice/limiter"
 	"sluice/node/admin"
 	"sluice/node/admin/adminhttp"
 	"sluice/node/admin/consolesession"
 	"sluice/node/admin/diagnosis"
+	"sluice/node/admin/history"
+	"sluice/node/admin/metrics"
+	"sluice/node/admin/rotation"
 	"sluice/node/backup"
+	"sluice/node/cluster/gossip"
+	"sluice/node/cluster/peer"
 	"sluice/node/config"
+	"sluice/node/config/trust"
 	"sluice/node/datadir"
-	"sluice/node/gossip"
 	"sluice/node/limits/crowding"
 	"sluice/node/limits/departure"
 	"sluice/node/limits/rates"
 	"sluice/node/membership"
-	"sluice/node/metrics"
-	"sluice/node/metrics/history"
-	"sluice/node/peer"
-	"sluice/node/secret/rotation"
+	"sluice/node/report/webhook"
 	"sluice/node/settings"
-	"sluice/node/trust"
-	"sluice/node/webhook"
 	"sluice/raftfsm/state"
 )
 
@@ -161,7 +161,7 @@ func (n *Node) openAdmin() error {
 	if path := n.cfg.SettingsFile; path != "" {
 		n.wg.Go(func() { n.editor.FollowFile(n.ctx, path) })
 	}
-	blocks := &admin.Blocks{View: n.fsm.View(), Cluster: cluster.New(n.cluster, log), Clock: n.opts.clock, ClockConfirmed: n.time.Confirmed}
+	blocks := &admin.Blocks{View: n.fsm.View(), Cluster: replica.New(n.cluster, log), Clock: n.opts.clock, ClockConfirmed: n.time.Confirmed}
 	server := admin.New(admin.Config{
 		Self: n.data.NodeID, Node: n.cfg, Log: n.log, Clock: n.opts.clock, FSM: n.fsm, Network: n.network, Gossip: n.gossip,
 		Keyring: n.keyring, Replica: n.replica, Membership: n.membership, Departure: n.departure, Rotation: n.rotation,

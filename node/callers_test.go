@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node/adminapi"
-	"sluice/node/clustertime"
+	"sluice/node/cluster/clustertime"
+	"sluice/node/cluster/peer"
 	"sluice/node/nodetest"
-	"sluice/node/peer"
 	"sluice/node/secret"
 )
 

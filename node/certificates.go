@@ -5,9 +5,9 @@ import (
 	"errors"
 	"time"
 
-	"sluice/node/consensus"
-	"sluice/node/internal/certificates"
-	"sluice/node/peer"
+	"sluice/node/acme"
+	"sluice/node/cluster/consensus"
+	"sluice/node/cluster/peer"
 	"sluice/raftfsm/state"
 )
 
@@ -32,8 +32,8 @@ func (n *Node) openPublicCertificates() (err error) {
 	if err != nil {
 		return err
 	}
-	n.domains, err = certificates.New(certificates.Config{
-		Setup: certificates.Setup{Directory: h.ACME.Directory, Domains: h.ACME.Names()}, Email: h.ACME.Email, RootCAs: roots,
+	n.domains, err = acme.New(acme.Config{
+		Setup: acme.Setup{Directory: h.ACME.Directory, Domains: h.ACME.Names()}, Email: h.ACME.Email, RootCAs: roots,
 		Files: n.certificates, Version: n.opts.version, Cluster: certificateCluster{n}, Disk: n.data, Sealer: n.sealer,
 		Clock: n.opts.clock, Log: log,
 	})
@@ -65,8 +65,8 @@ func (c certificateCluster) MayOrder() bool {
 	}
 }
 
-func (c certificateCluster) Prepare(ctx context.Context, challenge certificates.Challenge) map[string]certificates.Setup {
-	n, connected := c.n, map[string]certificates.Setup{}
+func (c certificateCluster) Prepare(ctx context.Context, challenge acme.Challenge) map[string]acme.Setup {
+	n, connected := c.n, map[string]acme.Setup{}
 	replies := peer.AskAllWithin(ctx, challengeTimeout, n.network.Client(), n.membership.Members(), pathChallenge, challenge, maxSetupBytes, n.domains.Prepare)
 	for _, reply := range replies {
 		if reply.Err == nil || errors.Is(reply.Err, peer.ErrNoSuchCall) {

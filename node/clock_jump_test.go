@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/nodetest"
-	"sluice/node/tomlfile"
 )
 
 // setClock sets a member's clock, and waits until its limiter has taken up the new time.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi/console"
+	"sluice/authapi/web/console"
 	"sluice/node/adminapi"
 	"sluice/node/config"
 )

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"sluice/authapi/cluster"
+	"sluice/authapi/replica"
 	"sluice/limiter"
 )
 
@@ -27,8 +27,8 @@ func (n *Node) doubt() limiter.Doubt {
 	return d
 }
 
-func checkDoubt(d limiter.Doubt) cluster.HealthCheck {
-	c := cluster.HealthCheck{Name: doubtCheck}
+func checkDoubt(d limiter.Doubt) replica.HealthCheck {
+	c := replica.HealthCheck{Name: doubtCheck}
 	if d.SinceMillis != 0 {
 		c.Degraded = fmt.Sprintf("serves in doubt since %s: it admits requests without a leader or a node's counts, so limits may be exceeded, "+
 			"by up to %d units since its start",

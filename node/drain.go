@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"sluice/node/base/wait"
 	"sluice/node/datadir"
-	"sluice/node/wait"
 )
 
 // This file decides when a stopping node closes its listeners. Usually that is after drain_delay, and other nodes take over. If no

@@ -12,11 +12,11 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/config/routes"
 	"sluice/node/nodetest"
-	"sluice/node/tomlfile"
 )
 
 // stopping is a cluster in front of an application. Its event streams end only at /answer, and only after finish.

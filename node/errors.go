@@ -4,8 +4,8 @@ import (
 	"errors"
 
 	"sluice/limiter"
+	"sluice/node/cluster/consensus"
 	"sluice/node/config"
-	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/membership"
 	"sluice/node/secret"

@@ -2,7 +2,7 @@ package node
 
 import (
 	"sluice/limiter"
-	"sluice/node/problem"
+	"sluice/node/cluster/problem"
 	"sluice/node/secret"
 )
 

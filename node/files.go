@@ -5,8 +5,8 @@ import (
 	"log/slog"
 
 	"sluice/node/admin"
+	"sluice/node/cluster/peer"
 	"sluice/node/config"
-	"sluice/node/peer"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"net"
 
-	"sluice/authapi/grpcapi"
+	"sluice/authapi/check/grpcapi"
 )
 
 // listenGRPC serves gRPC and Gubernator's clients, if configured. Both listeners are off by default, because they trust the

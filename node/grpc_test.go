@@ -27,12 +27,12 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"sluice/authapi/gubernatorpb"
-	"sluice/limiter/longtest"
+	"sluice/authapi/check/gubernatorpb"
+	"sluice/limiter/base/longtest"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/nodetest"
 	"sluice/node/secret"
-	"sluice/node/tomlfile"
 )
 
 // withGRPC turns the listeners on, with limits long enough that no test sees two windows.
@@ -352,7 +352,7 @@ func TestGRPC_TLSAndToken(t *testing.T) {
 	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		withGRPC(i, cfg)
 		nodetest.Admin(i, cfg)
-		cfg.GRPC.TLSCert, cfg.GRPC.TLSKey, cfg.GRPC.Token = cert, key, secret.Secret(token)
+		cfg.GRPC.TLSCert, cfg.GRPC.TLSKey, cfg.GRPC.Token = cert, key, tomlfile.Secret(token)
 	}))
 	n := c.Members[0].Node
 	call := func(options ...grpc.DialOption) error {

@@ -2,8 +2,8 @@ package node
 
 import (
 	"sluice/authapi"
-	"sluice/authapi/account/hashworker"
-	"sluice/authapi/account/password"
+	"sluice/authapi/password"
+	"sluice/authapi/password/hashworker"
 )
 
 // startHashing moves password hashing to a separate process, if WithHashWorker named one.

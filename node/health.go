@@ -9,17 +9,17 @@ import (
 	"strings"
 	"time"
 
-	"sluice/authapi/cluster"
-	"sluice/authapi/tick"
+	"sluice/authapi/base/tick"
+	"sluice/authapi/replica"
 	"sluice/limiter"
-	"sluice/node/clustertime"
+	"sluice/node/base/logging"
+	"sluice/node/cluster/clustertime"
+	"sluice/node/cluster/consensus"
+	"sluice/node/cluster/peer"
+	"sluice/node/cluster/problem"
 	"sluice/node/config"
-	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/limits/rates"
-	"sluice/node/logging"
-	"sluice/node/peer"
-	"sluice/node/problem"
 	"sluice/raftfsm/state"
 )
 
@@ -39,9 +39,9 @@ const (
 //
 // A failed check takes the node out of the load balancer, so a check fails only if the node cannot decide correctly. Lesser
 // problems, such as a silent peer or a full table, are reported as Degraded.
-func (n *Node) Health() []cluster.HealthCheck {
+func (n *Node) Health() []replica.HealthCheck {
 	checks := n.checks()
-	list := make([]cluster.HealthCheck, len(checks))
+	list := make([]replica.HealthCheck, len(checks))
 	for i, c := range checks {
 		list[i] = c.HealthCheck
 	}
@@ -50,15 +50,15 @@ func (n *Node) Health() []cluster.HealthCheck {
 
 // check is a health check, with the facts that other nodes decide by.
 type check struct {
-	cluster.HealthCheck
+	replica.HealthCheck
 	code  problem.Code // of its problem; "" means the check's name
 	nodes []string     // the ids of the peers that its problem is about
 }
 
-func plain(c cluster.HealthCheck) check { return check{HealthCheck: c} }
+func plain(c replica.HealthCheck) check { return check{HealthCheck: c} }
 
 func failed(name string, code problem.Code, text string) check {
-	return check{HealthCheck: cluster.HealthCheck{Name: name, Err: errors.New(text)}, code: code}
+	return check{HealthCheck: replica.HealthCheck{Name: name, Err: errors.New(text)}, code: code}
 }
 
 // problem returns what the check has found. ok is false if nothing is wrong.
@@ -113,8 +113,8 @@ func (n *Node) catchingUp() bool {
 	return n.cluster.servesWithoutLeader && !n.replica.Freshness().Confirmed() && !n.replica.Resumed()
 }
 
-func (n *Node) checkCluster() cluster.HealthCheck {
-	c := cluster.HealthCheck{Name: "cluster", Detail: n.clusterID()}
+func (n *Node) checkCluster() replica.HealthCheck {
+	c := replica.HealthCheck{Name: "cluster", Detail: n.clusterID()}
 	if n.replica.Running() == nil {
 		c.Err = errors.New("not formed yet")
 		if w := n.membership.Waiting(); w != "" {
@@ -141,7 +141,7 @@ func checkStorage(disks *consensus.Disks, noneWrites bool) check {
 		c.Tolerated = noneWrites && disks.Full()
 		return c
 	}
-	return check{HealthCheck: cluster.HealthCheck{Name: "storage", Degraded: found.Text}, code: found.Code}
+	return check{HealthCheck: replica.HealthCheck{Name: "storage", Degraded: found.Text}, code: found.Code}
 }
 
 // watchFullDisks keeps n.noneWrites current until ctx ends. It is for a node that serves without a leader.
@@ -159,20 +159,20 @@ func (n *Node) watchFullDisks(ctx context.Context) {
 	}
 }
 
-func checkLeader(replica *consensus.Replica, cfg *config.Config) cluster.HealthCheck {
-	c := cluster.HealthCheck{Name: "leader", Detail: replica.LeaderID()}
+func checkLeader(own *consensus.Replica, cfg *config.Config) replica.HealthCheck {
+	c := replica.HealthCheck{Name: "leader", Detail: own.LeaderID()}
 	if c.Detail == "" {
 		c.Err = errors.New("no leader known")
-		age, known := replica.Freshness().Age(time.Now())
+		age, known := own.Freshness().Age(time.Now())
 		c.Electing = known && age+balancerNotice <= time.Duration(cfg.Auth.MaxStaleness)
 		c.Tolerated = cfg.ServesWithoutLeader()
 	}
 	return c
 }
 
-func checkFresh(replica *consensus.Replica, auth *config.AuthConfig) check {
-	c := plain(cluster.HealthCheck{Name: "fresh"})
-	age, known := replica.Freshness().Age(time.Now())
+func checkFresh(own *consensus.Replica, auth *config.AuthConfig) check {
+	c := plain(replica.HealthCheck{Name: "fresh"})
+	age, known := own.Freshness().Age(time.Now())
 	if known {
 		c.Detail = age.Round(time.Millisecond).String() + " old"
 	}
@@ -181,11 +181,11 @@ func checkFresh(replica *consensus.Replica, auth *config.AuthConfig) check {
 	case !known:
 		err = errors.New("state never confirmed by a leader")
 		c.code = problem.Unconfirmed
-		c.Tolerated = replica.Resumed()
+		c.Tolerated = own.Resumed()
 	case age > time.Duration(auth.MaxStaleness):
 		err = fmt.Errorf("state may be older than %s", time.Duration(auth.MaxStaleness))
 	}
-	if trouble := replica.Freshness().Trouble(); err != nil && trouble != nil {
+	if trouble := own.Freshness().Trouble(); err != nil && trouble != nil {
 		err = fmt.Errorf("%w: %w", err, peer.RootCause(trouble))
 	}
 	if err != nil && known && auth.OnStale == "serve" {
@@ -196,8 +196,8 @@ func checkFresh(replica *consensus.Replica, auth *config.AuthConfig) check {
 	return c
 }
 
-func checkHorizon(horizonMillis, nowMillis int64, strict bool) cluster.HealthCheck {
-	c := cluster.HealthCheck{Name: "horizon"}
+func checkHorizon(horizonMillis, nowMillis int64, strict bool) replica.HealthCheck {
+	c := replica.HealthCheck{Name: "horizon"}
 	switch {
 	case horizonMillis == 0:
 		c.Err = errors.New("no horizon yet")
@@ -210,8 +210,8 @@ func checkHorizon(horizonMillis, nowMillis int64, strict bool) cluster.HealthChe
 	return c
 }
 
-func checkRoster(rosters []state.Roster, self string) cluster.HealthCheck {
-	c := cluster.HealthCheck{Name: "roster"}
+func checkRoster(rosters []state.Roster, self string) replica.HealthCheck {
+	c := replica.HealthCheck{Name: "roster"}
 	switch {
 	case len(rosters) == 0:
 		c.Err = errors.New("no roster yet")
@@ -245,7 +245,7 @@ func checkOpenLimiter(stats *limiter.Stats, away bool, maxBuckets int, strict bo
 		until := time.UnixMilli(stats.GoneUntilMillis).UTC().Format(time.RFC3339)
 		return failed("limiter", problem.ClockMoved, "this node's clock was ahead, and limits were counted there: it decides again at "+until)
 	}
-	return plain(cluster.HealthCheck{Name: "limiter", Degraded: limiterTrouble(stats, maxBuckets, strict)})
+	return plain(replica.HealthCheck{Name: "limiter", Degraded: limiterTrouble(stats, maxBuckets, strict)})
 }
 
 // limiterTrouble describes problems that need attention but do not stop decisions.
@@ -264,8 +264,8 @@ func limiterTrouble(s *limiter.Stats, maxBuckets int, strict bool) string {
 	return strings.Join(trouble, "; ")
 }
 
-func checkClock(clocks *clustertime.Peers, maxSkew time.Duration, strict bool) cluster.HealthCheck {
-	c := cluster.HealthCheck{Name: "clock"}
+func checkClock(clocks *clustertime.Peers, maxSkew time.Duration, strict bool) replica.HealthCheck {
+	c := replica.HealthCheck{Name: "clock"}
 	skew, peers := clocks.Skew()
 	if peers == 0 || skew.Abs() <= maxSkew {
 		return c
@@ -287,7 +287,7 @@ func (n *Node) checkGossip() check {
 }
 
 func checkSilentPeers(silent []limiter.PeerStats, stranded bool) check {
-	c := plain(cluster.HealthCheck{Name: "gossip"})
+	c := plain(replica.HealthCheck{Name: "gossip"})
 	var parts []string
 	for _, p := range silent {
 		c.nodes = append(c.nodes, p.Node)

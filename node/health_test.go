@@ -6,8 +6,8 @@ import (
 
 	"sluice/limiter"
 	"sluice/node"
+	"sluice/node/cluster/problem"
 	"sluice/node/nodetest"
-	"sluice/node/problem"
 )
 
 func TestProblems_HaveCodes(t *testing.T) {

@@ -7,9 +7,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node"
-	"sluice/node/consensus"
+	"sluice/node/cluster/consensus"
 	"sluice/node/nodetest"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"sluice/authapi/issuer"
-	"sluice/node/peer"
+	"sluice/node/cluster/peer"
 	"sluice/raftfsm/state"
 )
 

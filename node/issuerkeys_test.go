@@ -10,13 +10,13 @@ import (
 	"time"
 
 	"sluice/authapi/apitest/authtest/issuertest"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node"
 	"sluice/node/adminapi"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
-	"sluice/node/issuers"
+	"sluice/node/config/issuers"
 	"sluice/node/nodetest"
-	"sluice/node/tomlfile"
 )
 
 // issuerCluster is a cluster and an issuer.

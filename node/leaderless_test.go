@@ -9,12 +9,12 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi/cluster"
-	"sluice/limiter/longtest"
+	"sluice/authapi/replica"
+	"sluice/limiter/base/longtest"
 	"sluice/node"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/nodetest"
-	"sluice/node/tomlfile"
 	"sluice/raftfsm/state"
 )
 
@@ -85,7 +85,7 @@ func TestStart_WithoutLeader_Long(t *testing.T) {
 		if u, err := n.State().UserByName("uncommitted"); u != nil || err != nil {
 			t.Errorf("the uncommitted user: %v, %v", u, err)
 		}
-		if _, err := n.Cluster().Propose(nodetest.Context(t), nodetest.RequestID(), nodetest.Register("alone")); !errors.Is(err, cluster.ErrNoLeader) {
+		if _, err := n.Cluster().Propose(nodetest.Context(t), nodetest.RequestID(), nodetest.Register("alone")); !errors.Is(err, replica.ErrNoLeader) {
 			t.Errorf("a write without a leader: %v", err)
 		}
 		if nodetest.ReadMetrics(t, nodetest.AdminText(t, n, "/metrics")).Samples["sluice_doubt_since_timestamp_seconds{}"] == 0 {

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"sluice/node/consensus"
+	"sluice/node/cluster/consensus"
 	"sluice/node/nodetest"
 )
 

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/nodetest"
-	"sluice/node/tomlfile"
 )
 
 // A client floods three nodes in turn. Its sixth request after any admitted one passes only when that one is a window old.

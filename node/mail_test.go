@@ -9,7 +9,7 @@ import (
 
 	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/operator"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node/adminapi"
 	"sluice/node/config"
 	"sluice/node/nodetest"

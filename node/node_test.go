@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"sluice/node"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/datadir"
 	"sluice/node/nodetest"
@@ -98,7 +99,7 @@ func TestOpen_OtherClusterSecret(t *testing.T) {
 	t.Parallel()
 	c := nodetest.New(t, 2, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		if i == 1 {
-			cfg.Secrets.Cluster = secret.Secret(secret.New())
+			cfg.Secrets.Cluster = tomlfile.Secret(secret.New())
 		}
 	}))
 	c.Start(0)
@@ -120,7 +121,7 @@ func TestOpen_OtherKey(t *testing.T) {
 	t.Parallel()
 	c := nodetest.New(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		if i == 2 {
-			cfg.Secrets.Key = secret.Secret(secret.New())
+			cfg.Secrets.Key = tomlfile.Secret(secret.New())
 		}
 	}))
 	for i := range c.Members {

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"sluice/authapi/apitest/authtest/idp"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node/config"
 	"sluice/node/nodetest"
 )

@@ -6,8 +6,8 @@ import (
 	"net"
 	"time"
 
+	"sluice/node/cluster/consensus"
 	"sluice/node/config"
-	"sluice/node/consensus"
 	"sluice/raftfsm/state"
 )
 

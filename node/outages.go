@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"time"
 
-	"sluice/authapi/edge/callers"
+	"sluice/authapi/traffic/callers"
 	"sluice/node/adminapi"
+	"sluice/node/base/logging"
+	"sluice/node/cluster/problem"
 	"sluice/node/datadir"
-	"sluice/node/logging"
-	"sluice/node/problem"
 )
 
 // This file finds the likely outages that no health check shows. The status and the alerts both read this one list.

@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
+	"sluice/node/cluster/peer"
 	"sluice/node/datadir"
 	"sluice/node/nodetest"
-	"sluice/node/peer"
 	"sluice/node/secret"
 )
 

@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"sluice/authapi/edge/callers"
-	"sluice/authapi/tick"
-	"sluice/node/peer"
+	"sluice/authapi/base/tick"
+	"sluice/authapi/traffic/callers"
+	"sluice/node/cluster/peer"
 	"sluice/raftfsm/state"
 )
 

@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"sluice/authapi/cluster"
+	"sluice/authapi/replica"
 	"sluice/node/config"
-	"sluice/node/privilege"
+	"sluice/node/config/privilege"
 	"sluice/node/secret"
 )
 
@@ -150,8 +150,8 @@ func (n *Node) failingCertificates() (settings []string) {
 }
 
 // checkConfiguration reports whether the node would start again with the files that it has.
-func (n *Node) checkConfiguration() cluster.HealthCheck {
-	c := cluster.HealthCheck{Name: "configuration"}
+func (n *Node) checkConfiguration() replica.HealthCheck {
+	c := replica.HealthCheck{Name: "configuration"}
 	_, problem := n.reloads.now()
 	failing := n.failingCertificates()
 	var wrong *config.ConfigError

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/authapi/cluster"
+	"sluice/authapi/replica"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/nodetest"
 	"sluice/node/secret"
-	"sluice/node/tomlfile"
 )
 
 // A reload takes over everything or nothing, and whoever asks the node is told when one has failed.
@@ -19,11 +19,11 @@ func TestReload_AllOrNothing(t *testing.T) {
 	t.Parallel()
 	c := nodetest.New(t, 1, nodetest.WithConfig(nodetest.Generous))
 	m := c.Members[0]
-	first, second := secret.Secret(secret.New()), secret.Secret(secret.New())
+	first, second := tomlfile.Secret(secret.New()), tomlfile.Secret(secret.New())
 	m.Config.Admin.Token = first
 	c.Start(0)
 	c.WaitReady()
-	status := func(token secret.Secret) int {
+	status := func(token tomlfile.Secret) int {
 		t.Helper()
 		code, _, _ := nodetest.Send(t, "GET", nodetest.AdminURL(m)+"/cluster", string(token), nil)
 		return code
@@ -31,7 +31,7 @@ func TestReload_AllOrNothing(t *testing.T) {
 	state := func(successful float64, degraded string) {
 		t.Helper()
 		checks := m.Node.Health()
-		i := slices.IndexFunc(checks, func(check cluster.HealthCheck) bool { return check.Name == "configuration" })
+		i := slices.IndexFunc(checks, func(check replica.HealthCheck) bool { return check.Name == "configuration" })
 		if got := nodetest.Metric(t, m.Node, "sluice_config_last_reload_successful{}"); got != successful || i < 0 || !strings.Contains(checks[i].Degraded, degraded) || (checks[i].Degraded == "") != (degraded == "") {
 			t.Errorf("successful: %v, want %v; checks %+v, want %q", got, successful, checks, degraded)
 		}
@@ -39,7 +39,7 @@ func TestReload_AllOrNothing(t *testing.T) {
 	state(1, "")
 
 	next := m.Config
-	next.Admin.Token, next.Secrets.Key = second, secret.Secret(secret.New()) // without the one in use
+	next.Admin.Token, next.Secrets.Key = second, tomlfile.Secret(secret.New()) // without the one in use
 	next.OAuth.GitHub.ClientID, next.OAuth.GitHub.ClientSecret = "late", "secret-of-a-client"
 	reload := func(next config.Config, err error) error {
 		return m.Node.Reload(func() (config.Config, error) { return next, err })

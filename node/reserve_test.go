@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"sluice/node"
+	"sluice/node/cluster/consensus"
 	"sluice/node/config"
-	"sluice/node/consensus"
 	"sluice/node/nodetest"
 )
 

@@ -4,8 +4,9 @@ import (
 	"fmt"
 	"testing"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node/adminapi"
+	"sluice/node/base/tomlfile"
 	"sluice/node/nodetest"
 	"sluice/node/secret"
 )
@@ -17,7 +18,7 @@ func TestClusterSecret_GossipDropsTheDerivedKey(t *testing.T) {
 	m := c.Members[0]
 	installed := nodetest.Rekey(t, m, "install", adminapi.KeyringInstall{})
 	c.Stop(0)
-	m.Config.Secrets.Cluster, m.Config.Secrets.PreviousCluster = secret.Secret(secret.New()), m.Config.Secrets.Cluster
+	m.Config.Secrets.Cluster, m.Config.Secrets.PreviousCluster = tomlfile.Secret(secret.New()), m.Config.Secrets.Cluster
 	c.Start(0)
 	nodetest.WaitFor(t, "gossip to use only the installed key "+installed.Key, func() error {
 		s, err := nodetest.Keyring(m)
@@ -37,7 +38,7 @@ func TestClusterSecret_ReplacedWhileAllAreDown_Long(t *testing.T) {
 	for i := range c.Members {
 		c.Stop(i)
 	}
-	secret := secret.Secret(secret.New())
+	secret := tomlfile.Secret(secret.New())
 	for i, m := range c.Members {
 		m.Config.Secrets.Cluster = secret
 		c.Start(i)

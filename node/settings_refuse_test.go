@@ -22,14 +22,14 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
-	"sluice/authapi/gubernatorpb"
-	"sluice/limiter/longtest"
+	"sluice/authapi/check/gubernatorpb"
+	"sluice/limiter/base/longtest"
 	"sluice/node/adminapi"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/config/routes"
 	"sluice/node/datadir"
 	"sluice/node/nodetest"
-	"sluice/node/tomlfile"
 )
 
 // reseller is a cluster in front of a provider. Its nodes' files let every key pass, and its live settings ask for a scope.

@@ -15,37 +15,37 @@ import (
 	"time"
 
 	"sluice/authapi"
-	"sluice/authapi/account/hashworker"
-	"sluice/authapi/account/password"
-	"sluice/authapi/cluster"
-	"sluice/authapi/grpcapi"
-	"sluice/authapi/usage/meter"
-	"sluice/node/accesslog"
+	"sluice/authapi/check/grpcapi"
+	"sluice/authapi/password"
+	"sluice/authapi/password/hashworker"
+	"sluice/authapi/replica"
+	"sluice/authapi/traffic/meter"
+	"sluice/node/acme"
 	"sluice/node/admin"
 	"sluice/node/admin/consolesession"
 	"sluice/node/admin/diagnosis"
+	"sluice/node/admin/history"
+	"sluice/node/admin/rotation"
 	"sluice/node/backup"
-	"sluice/node/clustertime"
+	"sluice/node/base/logging"
+	"sluice/node/cluster/clustertime"
+	"sluice/node/cluster/consensus"
+	"sluice/node/cluster/contents"
+	"sluice/node/cluster/gossip"
+	"sluice/node/cluster/peer"
 	"sluice/node/config"
-	"sluice/node/consensus"
-	"sluice/node/contents"
 	"sluice/node/datadir"
-	"sluice/node/gossip"
-	"sluice/node/internal/certificates"
 	"sluice/node/limits"
 	"sluice/node/limits/crowding"
 	"sluice/node/limits/departure"
 	"sluice/node/limits/quotas"
 	"sluice/node/limits/rates"
-	"sluice/node/logging"
 	"sluice/node/membership"
-	"sluice/node/metrics/history"
-	"sluice/node/peer"
+	"sluice/node/report/accesslog"
+	"sluice/node/report/tracing"
+	"sluice/node/report/webhook"
 	"sluice/node/secret"
-	"sluice/node/secret/rotation"
 	"sluice/node/settings"
-	"sluice/node/tracing"
-	"sluice/node/webhook"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
@@ -113,7 +113,7 @@ type Node struct {
 	rates      *rates.Service
 	crowding   *crowding.Service
 	webhooks   *webhook.Service
-	domains    *certificates.Service
+	domains    *acme.Service
 	diagnosis  *diagnosis.Collector
 	cluster    *apiCluster
 	hashing    *hashworker.Process // nil: in this process
@@ -649,7 +649,7 @@ func (n *Node) LeaderID() string { return n.replica.LeaderID() }
 func (n *Node) SettingsVersion() uint64 { return n.settings.Version() }
 
 // Cluster returns the interface through which the public API uses the node.
-func (n *Node) Cluster() cluster.Cluster { return n.cluster }
+func (n *Node) Cluster() replica.Cluster { return n.cluster }
 
 // State returns this node's view of the replicated state.
 func (n *Node) State() *raftfsm.View { return n.fsm.View() }

@@ -7,8 +7,8 @@ import (
 	"net"
 	"time"
 
+	"sluice/node/cluster/peer"
 	"sluice/node/limits/departure"
-	"sluice/node/peer"
 )
 
 // Run blocks until ctx ends, then drains and closes the node. If the node fails first, Run closes it and returns the failure.

@@ -15,7 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/nodetest"
 	"sluice/node/secret"
@@ -215,7 +216,7 @@ func TestStrangers_NodesOfOthers(t *testing.T) {
 		change func(*config.Config)
 		reason string
 	}{
-		{"another secret", func(cfg *config.Config) { cfg.Secrets.Cluster = secret.Secret(secret.New()) }, "secret"},
+		{"another secret", func(cfg *config.Config) { cfg.Secrets.Cluster = tomlfile.Secret(secret.New()) }, "secret"},
 		{"another cluster", func(cfg *config.Config) { cfg.Cluster = "green" }, "cluster"},
 	} {
 		i := c.Add()

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/nodetest"
-	"sluice/node/tomlfile"
 )
 
 // tokenBucket gives anonymous clients 10 requests a second and 50 at once. So the bucket holds all that accrues during a stall.

@@ -6,7 +6,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
-	"sluice/node/tracing"
+	"sluice/node/report/tracing"
 )
 
 // tracingStop bounds the sending of the last spans when the node ends.

@@ -13,11 +13,11 @@ import (
 	"testing"
 	"time"
 
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/config/routes"
 	"sluice/node/nodetest"
-	"sluice/node/tomlfile"
-	"sluice/node/tracing/tracingtest"
+	"sluice/node/report/tracing/tracingtest"
 )
 
 const (

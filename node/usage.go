@@ -8,11 +8,11 @@ import (
 	"sync"
 	"time"
 
-	"sluice/authapi/usage"
-	"sluice/authapi/usage/meter"
+	"sluice/authapi/billing/usage"
+	"sluice/authapi/traffic/meter"
+	"sluice/node/cluster/peer"
 	"sluice/node/datadir"
 	"sluice/node/limits/quotas"
-	"sluice/node/peer"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"sluice/authapi/usage"
+	"sluice/authapi/billing/usage"
 )
 
 func TestOverdueMembers_OnlyOneReadWaitsForAMemberThatHangs(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"testing"
 
-	"sluice/authapi/usage"
+	"sluice/authapi/billing/usage"
 	"sluice/node/adminapi"
 	"sluice/node/nodetest"
 	"sluice/raftfsm/state"

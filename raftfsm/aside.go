@@ -5,7 +5,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"sluice/limiter/durable"
+	"sluice/limiter/base/durable"
 )
 
 // asideDir holds damaged databases, inside Config.Dir.

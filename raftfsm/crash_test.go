@@ -15,7 +15,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/raftfsm"
 	"sluice/raftfsm/fsmtest"
 )

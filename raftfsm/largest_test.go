@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/limiter/base/longtest"
 	"sluice/limiter/calendar"
-	"sluice/limiter/longtest"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/fsmtest"

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/raftfsm/fsmtest"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/recordtest"

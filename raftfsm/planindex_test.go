@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/raftfsm/fsmtest"
 	"sluice/raftfsm/state"
 )

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/raftfsm"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/fsmtest"

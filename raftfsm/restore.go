@@ -9,7 +9,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
-	"sluice/limiter/durable"
+	"sluice/limiter/base/durable"
 	"sluice/raftfsm/record"
 )
 

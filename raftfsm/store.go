@@ -17,7 +17,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/options"
 
-	"sluice/limiter/durable"
+	"sluice/limiter/base/durable"
 )
 
 // Names inside Config.Dir. The database lives in a subdirectory, named by CURRENT; a restore makes another one and then

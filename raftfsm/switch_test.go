@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/raftfsm"
 	"sluice/raftfsm/fsmtest"
 	"sluice/raftfsm/state"

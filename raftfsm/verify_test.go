@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/raftfsm"
 	"sluice/raftfsm/fsmtest"
 )

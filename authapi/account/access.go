@@ -6,8 +6,8 @@ import (
 	"math"
 	"slices"
 
-	"sluice/authapi/cluster"
-	"sluice/authapi/organization"
+	"sluice/authapi/account/organization"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -78,7 +78,7 @@ type PasswordChange struct {
 }
 
 // ChangePassword makes the change and returns what still opens the account afterwards. It returns the errors of
-// [cluster.Client.Propose], including the refusals of [state.SetPassword], and those of reading the state. Once the password has
+// [replica.Client.Propose], including the refusals of [state.SetPassword], and those of reading the state. Once the password has
 // changed, it returns no error: the caller may be the only one who knows the new password.
 //
 // Each command has its own deadline, so ctx may last much longer than one change.
@@ -143,10 +143,10 @@ func (s *Service) passwordCommand(p *PasswordChange) (state.Command, error) {
 	}
 	identities, err := s.state.IdentitiesOf(p.User.ID)
 	for _, i := range identities {
-		c.Audit = append(c.Audit, p.Event(EventIdentityUnlinked, p.User.PersonalOrg, cluster.KindUser, p.User.ID,
+		c.Audit = append(c.Audit, p.Event(EventIdentityUnlinked, p.User.PersonalOrg, replica.KindUser, p.User.ID,
 			"provider", i.Provider, "subject", i.Subject, "reason", EndPasswordChanged))
 	}
-	c.Audit = cluster.InOrder(c.Audit...)
+	c.Audit = replica.InOrder(c.Audit...)
 	return c, err
 }
 
@@ -205,7 +205,7 @@ func (s *Service) standingAccess(p *PasswordChange, maxRead int) (StandingAccess
 				k.Name = ""
 			}
 			// A key that has ended only with its maker comes back if that revocation is undone.
-			cause, err := cluster.UndoableCause(s.state, &k)
+			cause, err := replica.UndoableCause(s.state, &k)
 			if err != nil {
 				return false, err
 			}

@@ -50,21 +50,21 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/authapi/account/password"
+	"sluice/authapi/account/mailing"
+	"sluice/authapi/account/organization"
 	"sluice/authapi/apiconfig"
-	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 	"sluice/authapi/edge/idempotency"
-	"sluice/authapi/internal/mailing"
-	"sluice/authapi/organization"
+	"sluice/authapi/password"
 	"sluice/authapi/policy"
+	"sluice/authapi/replica"
 )
 
 // Config is what New needs. A field is required unless its comment says otherwise.
 type Config struct {
-	State         cluster.State
-	Cluster       *cluster.Client
+	State         replica.State
+	Cluster       *replica.Client
 	Limits        policy.Limits
 	Credentials   *credential.Store
 	Passwords     *password.Hasher
@@ -84,8 +84,8 @@ type Config struct {
 // Service answers the requests about users, sessions and tokens. It is safe for concurrent use.
 type Service struct {
 	cfg           Config
-	state         cluster.State
-	cluster       *cluster.Client
+	state         replica.State
+	cluster       *replica.Client
 	limits        policy.Limits
 	credentials   *credential.Store
 	passwords     *password.Hasher

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"net/http"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -45,7 +45,7 @@ func (s *Service) SessionFor(c *edge.Call, user *state.User, organizationID stri
 	}
 	role := state.RoleOwner // of the personal organization
 	if organizationID != "" {
-		member, err := cluster.Found(s.cluster, func() (*state.Membership, error) { return s.state.Membership(organizationID, user.ID) })
+		member, err := replica.Found(s.cluster, func() (*state.Membership, error) { return s.state.Membership(organizationID, user.ID) })
 		if err != nil {
 			return state.Session{}, nil, err
 		}
@@ -64,7 +64,7 @@ func (s *Service) SessionFor(c *edge.Call, user *state.User, organizationID stri
 func Created(c *edge.Call, user *state.User, session *state.Session, detail ...string) []state.AuditEvent {
 	var events []state.AuditEvent
 	for _, org := range logsOf(user, session.OrganizationID) {
-		events = append(events, cluster.ByUser(user.ID, c.Event("session.created", org, cluster.KindSession, session.ID, detail...)))
+		events = append(events, replica.ByUser(user.ID, c.Event("session.created", org, replica.KindSession, session.ID, detail...)))
 	}
 	return events
 }
@@ -76,7 +76,7 @@ func (s *Service) signedOut(c *edge.Call, kind, id, reason string) ([]state.Audi
 		return nil, err
 	}
 	chosen := c.Principal.OrganizationID
-	if kind == cluster.KindSession && id != c.Principal.SessionID {
+	if kind == replica.KindSession && id != c.Principal.SessionID {
 		chosen = ""
 	}
 	var events []state.AuditEvent

@@ -3,9 +3,9 @@ package account
 import (
 	"net/http"
 
-	"sluice/authapi/cluster"
+	"sluice/authapi/account/organization"
 	"sluice/authapi/edge"
-	"sluice/authapi/organization"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -104,19 +104,19 @@ func (s *Service) accountEnds(c *edge.Call, user *state.User) ([]state.AuditEven
 		return nil, err
 	}
 	events := []state.AuditEvent{
-		c.Event("user.deleted", user.PersonalOrg, cluster.KindUser, user.ID),
-		c.Event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", EndAccountDeleted),
+		c.Event("user.deleted", user.PersonalOrg, replica.KindUser, user.ID),
+		c.Event("session.ended", user.PersonalOrg, replica.KindUser, user.ID, "reason", EndAccountDeleted),
 	}
 	for _, m := range memberships {
 		ends, err := s.endsWithAccount(m)
 		if err != nil {
 			return nil, err
 		}
-		e := c.Event("member.removed", m.OrganizationID, cluster.KindUser, user.ID, "role", m.Role, "reason", EndAccountDeleted)
+		e := c.Event("member.removed", m.OrganizationID, replica.KindUser, user.ID, "role", m.Role, "reason", EndAccountDeleted)
 		if ends {
-			e = c.Event("organization.deleted", m.OrganizationID, cluster.KindOrganization, m.OrganizationID, "reason", EndAccountDeleted)
+			e = c.Event("organization.deleted", m.OrganizationID, replica.KindOrganization, m.OrganizationID, "reason", EndAccountDeleted)
 		}
 		events = append(events, e)
 	}
-	return cluster.InOrder(events...), nil
+	return replica.InOrder(events...), nil
 }

@@ -3,9 +3,9 @@ package account
 import (
 	"net/http"
 
-	"sluice/authapi/cluster"
+	"sluice/authapi/account/mailing"
 	"sluice/authapi/edge"
-	"sluice/authapi/internal/mailing"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -168,7 +168,7 @@ func (s *Service) verifiedBefore(userID, email string) bool {
 func (s *Service) verifyEmail(c *edge.Call, user *state.User, email string) error {
 	cmd := state.VerifyEmail{
 		UserID: user.ID, OldEmail: user.Email, NewEmail: email, SessionID: c.Principal.SessionID, PasswordHash: user.PasswordHash,
-		Audit: []state.AuditEvent{c.Event(EventEmailVerified, user.PersonalOrg, cluster.KindUser, user.ID, "by", "mail")},
+		Audit: []state.AuditEvent{c.Event(EventEmailVerified, user.PersonalOrg, replica.KindUser, user.ID, "by", "mail")},
 	}
 	if email == user.Email {
 		return s.proposeEmail(c, cmd)
@@ -182,7 +182,7 @@ func (s *Service) changeEmail(c *edge.Call, user *state.User, cmd state.VerifyEm
 	if err := s.CheckNewEmail(user, cmd.NewEmail); err != nil {
 		return err
 	}
-	cmd.Audit = cluster.InOrder(c.Event(EventEmailChanged, user.PersonalOrg, cluster.KindUser, user.ID), cmd.Audit[0])
+	cmd.Audit = replica.InOrder(c.Event(EventEmailChanged, user.PersonalOrg, replica.KindUser, user.ID), cmd.Audit[0])
 	holder, err := s.state.UserByEmail(cmd.NewEmail)
 	if err != nil {
 		return err
@@ -206,7 +206,7 @@ func (s *Service) proposeEmail(c *edge.Call, cmd state.VerifyEmail) error {
 	ctx, cancel := c.Context()
 	defer cancel()
 	_, err := s.cluster.Propose(ctx, cmd)
-	if cluster.RefusedWith(err, state.CodeConflict) { // the password or the address has just changed
+	if replica.RefusedWith(err, state.CodeConflict) { // the password or the address has just changed
 		return errEmailCode()
 	}
 	return err

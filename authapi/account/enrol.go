@@ -14,8 +14,8 @@ import (
 	"github.com/pquerna/otp"
 	"github.com/pquerna/otp/totp"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -191,9 +191,9 @@ func (s *Service) handleRemoveFactor(c *edge.Call) error {
 // setFactor proposes a change of the caller's second factor, which ends the other sessions.
 func (s *Service) setFactor(c *edge.Call, user *state.User, set state.SetSecondFactor, event string) error {
 	set.UserID, set.SessionID, set.OldFactorAt, set.At = user.ID, c.Principal.SessionID, user.FactorAt, c.Now.UnixMilli()
-	set.Audit = cluster.InOrder(
-		c.Event(event, user.PersonalOrg, cluster.KindUser, user.ID),
-		c.Event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", endFactorChanged),
+	set.Audit = replica.InOrder(
+		c.Event(event, user.PersonalOrg, replica.KindUser, user.ID),
+		c.Event("session.ended", user.PersonalOrg, replica.KindUser, user.ID, "reason", endFactorChanged),
 	)
 	ctx, cancel := c.Context()
 	defer cancel()

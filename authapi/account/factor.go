@@ -11,10 +11,10 @@ import (
 
 	"github.com/pquerna/otp/hotp"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 	"sluice/authapi/policy"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -62,7 +62,7 @@ func (s *Service) spendCode(c *edge.Call, user *state.User, field, code string, 
 	if ok || err != nil {
 		return err
 	}
-	c.Note(cluster.SessionFailed, web.Concern{Organization: user.PersonalOrg, Kind: cluster.KindUser, ID: user.ID, Why: "wrong_code"})
+	c.Note(replica.SessionFailed, web.Concern{Organization: user.PersonalOrg, Kind: replica.KindUser, ID: user.ID, Why: "wrong_code"})
 	return web.NewProblem(http.StatusUnauthorized, "wrong_code", advice)
 }
 
@@ -94,7 +94,7 @@ func (s *Service) useTOTP(c *edge.Call, user *state.User, code string, guesses c
 func (s *Service) useRecoveryCode(c *edge.Call, user *state.User, code string) (bool, error) {
 	return s.useCode(c, state.UseCode{
 		UserID: user.ID, FactorAt: user.FactorAt, RecoveryHash: recoveryHash(user.ID, code),
-		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.Event("user.recovery_code_used", user.PersonalOrg, cluster.KindUser, user.ID))},
+		Audit: []state.AuditEvent{replica.ByUser(user.ID, c.Event("user.recovery_code_used", user.PersonalOrg, replica.KindUser, user.ID))},
 	})
 }
 
@@ -102,7 +102,7 @@ func (s *Service) useCode(c *edge.Call, use state.UseCode) (bool, error) {
 	ctx, cancel := c.Context()
 	defer cancel()
 	_, err := s.cluster.Propose(ctx, use)
-	if cluster.RefusedWith(err, state.CodeAlreadyUsed) || cluster.RefusedWith(err, state.CodeNotFound) {
+	if replica.RefusedWith(err, state.CodeAlreadyUsed) || replica.RefusedWith(err, state.CodeNotFound) {
 		return false, nil
 	}
 	return err == nil, err

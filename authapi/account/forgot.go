@@ -4,10 +4,10 @@ import (
 	"net/http"
 	"time"
 
-	"sluice/authapi/account/password"
-	"sluice/authapi/cluster"
+	"sluice/authapi/account/mailing"
 	"sluice/authapi/edge"
-	"sluice/authapi/internal/mailing"
+	"sluice/authapi/password"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -40,7 +40,7 @@ func (s *Service) handleForgot(c *edge.Call) error {
 		return err
 	}
 	r := resetRequest{
-		user: user, at: c.Now, event: c.Event(EventResetCodeIssued, "", cluster.KindUser, ""),
+		user: user, at: c.Now, event: c.Event(EventResetCodeIssued, "", replica.KindUser, ""),
 		toUser: s.cfg.Mail.NewExempt(c, mailing.Reset, mailing.ToUser(user)),
 	}
 	s.background.RLock()

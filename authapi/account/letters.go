@@ -3,7 +3,7 @@ package account
 import (
 	"fmt"
 
-	"sluice/authapi/internal/mailing"
+	"sluice/authapi/account/mailing"
 )
 
 // This file has the subjects and texts of the mails about an account. Anyone can make Sluice send most of them to any address. So each

@@ -3,9 +3,9 @@ package account
 import (
 	"net/http"
 
-	"sluice/authapi/cluster"
+	"sluice/authapi/account/mailing"
 	"sluice/authapi/edge"
-	"sluice/authapi/internal/mailing"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -29,7 +29,7 @@ type EventFunc = func(name, organizationID, subjectType, subjectID string, detai
 // EventsBy returns the events of a call, with user as their actor. The call need not have a credential.
 func EventsBy(c *edge.Call, user *state.User, more ...string) EventFunc {
 	return func(name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent {
-		return cluster.ByUser(user.ID, c.Event(name, organizationID, subjectType, subjectID, append(detail, more...)...))
+		return replica.ByUser(user.ID, c.Event(name, organizationID, subjectType, subjectID, append(detail, more...)...))
 	}
 }
 
@@ -48,9 +48,9 @@ func (s *Service) TransferEmail(user *state.User, email string, event EventFunc)
 
 // EmailTaken returns the audit events for a user who gets the address that holder has.
 func EmailTaken(holder, user *state.User, event EventFunc) []state.AuditEvent {
-	lost := event("user.email_lost", holder.PersonalOrg, cluster.KindUser, holder.ID)
-	lost.ActorType, lost.ActorID, lost.IP, lost.UserAgent = cluster.KindSystem, "", "", "" // who took it is none of the other account's business
-	return cluster.InOrder(lost, event("user.email_taken", user.PersonalOrg, cluster.KindUser, user.ID))
+	lost := event("user.email_lost", holder.PersonalOrg, replica.KindUser, holder.ID)
+	lost.ActorType, lost.ActorID, lost.IP, lost.UserAgent = replica.KindSystem, "", "", "" // who took it is none of the other account's business
+	return replica.InOrder(lost, event("user.email_taken", user.PersonalOrg, replica.KindUser, user.ID))
 }
 
 // correctEmail gives a locked account a new address at once, and mails a code to it. If another account has the address, the change
@@ -77,13 +77,13 @@ func (s *Service) correctEmail(c *edge.Call, user *state.User, email string) (ma
 	defer cancel()
 	_, err = s.cluster.Propose(ctx, state.SetEmail{
 		UserID: user.ID, OldEmail: user.Email, NewEmail: email, SessionID: c.Principal.SessionID,
-		Audit: []state.AuditEvent{c.Event(EventEmailChanged, user.PersonalOrg, cluster.KindUser, user.ID)},
+		Audit: []state.AuditEvent{c.Event(EventEmailChanged, user.PersonalOrg, replica.KindUser, user.ID)},
 	})
 	if err == nil || s.hasEmailAfterAll(user.ID, email, err) {
 		return *mail.Send(), nil
 	}
 	mail.Release()
-	if cluster.RefusedWith(err, state.CodeEmailTaken) { // another account has just got it
+	if replica.RefusedWith(err, state.CodeEmailTaken) { // another account has just got it
 		return true, s.mailEmailCode(c, user, email)
 	}
 	return false, err
@@ -99,7 +99,7 @@ func (s *Service) ResetAdvice() string {
 
 // pointToReset adds the cure to a registration's error, if that is about a taken address.
 func (s *Service) pointToReset(err error) error {
-	if !cluster.RefusedWith(err, state.CodeEmailTaken) {
+	if !replica.RefusedWith(err, state.CodeEmailTaken) {
 		return err
 	}
 	return web.NewProblem(http.StatusConflict, state.CodeEmailTaken, "this e-mail address is taken; if it is yours, sign in, or "+s.ResetAdvice())

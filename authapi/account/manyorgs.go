@@ -3,9 +3,9 @@ package account
 import (
 	"errors"
 
-	"sluice/authapi/cluster"
+	"sluice/authapi/account/organization"
 	"sluice/authapi/edge"
-	"sluice/authapi/organization"
+	"sluice/authapi/replica"
 	"sluice/raftfsm/state"
 )
 
@@ -42,14 +42,14 @@ func (s *Service) endManyOrganizations(c *edge.Call, user *state.User) error {
 		indexes = append(indexes, i)
 		commands = append(commands, state.DeleteOrg{
 			OrganizationID: id, Actor: organization.Actor(c, organization.OpDeleteOrganization), At: c.Now.UnixMilli(),
-			Audit: []state.AuditEvent{c.Event("organization.deleted", id, cluster.KindOrganization, id, "reason", EndAccountDeleted)},
+			Audit: []state.AuditEvent{c.Event("organization.deleted", id, replica.KindOrganization, id, "reason", EndAccountDeleted)},
 		})
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
 	errs := make([]error, len(commands))
-	cluster.Concurrently(indexes, func(i int) {
-		if _, err := s.cluster.Propose(ctx, commands[i]); !cluster.RefusedWith(err, state.CodeNotFound) {
+	replica.Concurrently(indexes, func(i int) {
+		if _, err := s.cluster.Propose(ctx, commands[i]); !replica.RefusedWith(err, state.CodeNotFound) {
 			errs[i] = err
 		}
 	})
@@ -58,7 +58,7 @@ func (s *Service) endManyOrganizations(c *edge.Call, user *state.User) error {
 
 // HasOthers reports whether an organization has members besides m. If it has and m is the only active owner, it also returns a
 // refusal.
-func HasOthers(from cluster.State, m state.Membership) (bool, error) {
+func HasOthers(from replica.State, m state.Membership) (bool, error) {
 	const page = 200
 	others, owners := false, m.Role != state.RoleOwner
 	for after := ""; ; {

@@ -7,8 +7,9 @@ import (
 
 	"golang.org/x/text/unicode/norm"
 
-	"sluice/authapi/cluster"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
+	"sluice/raftfsm/base/textfile"
 	"sluice/raftfsm/state"
 )
 
@@ -31,7 +32,7 @@ func (s *Service) UserWithEmail(address string) (*state.User, error) {
 // CheckLegacyEmail refuses a normalized address if an account from an earlier version has it in another Unicode form. The state
 // machine would not see that the two are the same.
 func (s *Service) CheckLegacyEmail(normal string) error {
-	if web.IsASCII(normal) {
+	if textfile.IsASCII(normal) {
 		return nil
 	}
 	user, err := s.UserWithEmail(normal)
@@ -106,7 +107,7 @@ func NameFor(name, email string, try int, suffix func() string) string {
 // WithFreeName calls register with user names that it derives as [NameFor] does, until one is not taken.
 func WithFreeName(name, email string, register func(username string) error) (err error) {
 	for try := range MaxNameTries {
-		if err = register(NameFor(name, email, try, randomEnding)); !cluster.RefusedWith(err, state.CodeUsernameTaken) {
+		if err = register(NameFor(name, email, try, randomEnding)); !replica.RefusedWith(err, state.CodeUsernameTaken) {
 			break
 		}
 	}

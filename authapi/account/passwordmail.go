@@ -1,8 +1,8 @@
 package account
 
 import (
+	"sluice/authapi/account/mailing"
 	"sluice/authapi/edge"
-	"sluice/authapi/internal/mailing"
 	"sluice/raftfsm/state"
 )
 

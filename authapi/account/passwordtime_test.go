@@ -11,8 +11,8 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"sluice/authapi"
-	"sluice/authapi/account/password"
 	"sluice/authapi/apitest"
+	"sluice/authapi/password"
 	"sluice/raftfsm/state"
 )
 

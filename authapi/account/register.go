@@ -6,12 +6,12 @@ import (
 	"slices"
 	"time"
 
-	"sluice/authapi/account/password"
-	"sluice/authapi/cluster"
+	"sluice/authapi/account/organization"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 	"sluice/authapi/edge/idempotency"
-	"sluice/authapi/organization"
+	"sluice/authapi/password"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -174,10 +174,10 @@ func (s *Service) register(c *edge.Call, once *idempotency.Once, user *state.Use
 	defer cancel()
 	res, err := s.cluster.Propose(ctx, state.RegisterUser{
 		User: *user, Organization: org, Session: session, Idempotency: record,
-		Audit: cluster.InOrder(
-			cluster.ByUser(user.ID, c.Event("user.registered", org.ID, cluster.KindUser, user.ID)),
-			cluster.ByUser(user.ID, c.Event("organization.created", org.ID, cluster.KindOrganization, org.ID)),
-			cluster.ByUser(user.ID, c.Event("session.created", org.ID, cluster.KindSession, session.ID)),
+		Audit: replica.InOrder(
+			replica.ByUser(user.ID, c.Event("user.registered", org.ID, replica.KindUser, user.ID)),
+			replica.ByUser(user.ID, c.Event("organization.created", org.ID, replica.KindOrganization, org.ID)),
+			replica.ByUser(user.ID, c.Event("session.created", org.ID, replica.KindSession, session.ID)),
 		),
 	})
 	if err != nil {
@@ -282,7 +282,7 @@ func (s *Service) newSession(c *edge.Call, user *state.User, organizationID, rol
 
 // accessToken issues a token of a user's session, and returns when it expires.
 func (s *Service) accessToken(c *edge.Call, user *state.User, session *state.Session, organizationID, role string) (string, int64, error) {
-	disabled, err := cluster.OrganizationDisabled(s.state, organizationID)
+	disabled, err := replica.OrganizationDisabled(s.state, organizationID)
 	if err != nil {
 		return "", 0, err
 	}

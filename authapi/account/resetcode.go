@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"sluice/authapi/cluster"
+	"sluice/authapi/account/organization"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
-	"sluice/authapi/organization"
+	"sluice/authapi/replica"
 	"sluice/raftfsm/state"
 )
 
@@ -120,7 +120,7 @@ func (s *Service) resetPassword(ctx context.Context, c *edge.Call, user *state.U
 	if kind == byMail {
 		set.MailedTo = user.Email
 		if !user.EmailVerified {
-			set.Audit = cluster.InOrder(append(set.Audit, event(EventEmailVerified, user.PersonalOrg, cluster.KindUser, user.ID, "by", "reset"))...)
+			set.Audit = replica.InOrder(append(set.Audit, event(EventEmailVerified, user.PersonalOrg, replica.KindUser, user.ID, "by", "reset"))...)
 		}
 	}
 	stays, err := s.ChangePassword(ctx, PasswordChange{

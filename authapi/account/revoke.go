@@ -6,12 +6,12 @@ import (
 	"errors"
 	"net/http"
 
-	"sluice/authapi/cluster"
+	"sluice/authapi/account/organization"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 	"sluice/authapi/issuer"
-	"sluice/authapi/organization"
 	"sluice/authapi/policy"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -114,12 +114,12 @@ func (s *Service) revokeSession(c *edge.Call, id, userID, kind string) error {
 	defer cancel()
 	_, err = s.cluster.Propose(ctx, state.EndSession{
 		SessionID: id, UserID: session.UserID, At: c.Now.UnixMilli(), Reason: EndRevoked,
-		Audit: cluster.InOrder(
-			c.Event(eventTokenRevoked, user.PersonalOrg, cluster.KindSession, id, "token_type", kind),
-			c.Event("session.ended", user.PersonalOrg, cluster.KindSession, id, "reason", EndRevoked),
+		Audit: replica.InOrder(
+			c.Event(eventTokenRevoked, user.PersonalOrg, replica.KindSession, id, "token_type", kind),
+			c.Event("session.ended", user.PersonalOrg, replica.KindSession, id, "reason", EndRevoked),
 		),
 	})
-	if cluster.RefusedWith(err, state.CodeNotFound) {
+	if replica.RefusedWith(err, state.CodeNotFound) {
 		return nil
 	}
 	return err
@@ -151,9 +151,9 @@ func (s *Service) revokeDeletedKey(c *edge.Call, key *state.APIKey, hash [32]byt
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	event := c.Event(eventTokenRevoked, key.OrganizationID, cluster.KindKey, key.ID, "token_type", tokenKey)
+	event := c.Event(eventTokenRevoked, key.OrganizationID, replica.KindKey, key.ID, "token_type", tokenKey)
 	_, err = s.cluster.Propose(ctx, state.RevokeDeletedKey{KeyID: key.ID, Audit: []state.AuditEvent{event}})
-	if cluster.RefusedWith(err, state.CodeNotFound) {
+	if replica.RefusedWith(err, state.CodeNotFound) {
 		return nil
 	}
 	return err
@@ -170,7 +170,7 @@ func (s *Service) revokeKey(c *edge.Call, hash [32]byte) error {
 		if key == nil {
 			return nil
 		}
-		cause, err := cluster.UndoableCause(s.state, key)
+		cause, err := replica.UndoableCause(s.state, key)
 		if err != nil {
 			return err
 		}
@@ -183,20 +183,20 @@ func (s *Service) revokeKey(c *edge.Call, hash [32]byte) error {
 			}
 		}
 		previous := subtle.ConstantTimeCompare(hash[:], key.Hash) != 1
-		event := c.Event(eventTokenRevoked, key.OrganizationID, cluster.KindKey, key.ID, "token_type", tokenKey)
+		event := c.Event(eventTokenRevoked, key.OrganizationID, replica.KindKey, key.ID, "token_type", tokenKey)
 		events := []state.AuditEvent{event}
 		if previous {
 			events[0].Detail = append(events[0].Detail, state.Pair{Name: "secret", Value: "previous"})
 		} else {
-			events = cluster.InOrder(event, c.Event("api_key.revoked", key.OrganizationID, cluster.KindKey, key.ID, "name", key.Name))
+			events = replica.InOrder(event, c.Event("api_key.revoked", key.OrganizationID, replica.KindKey, key.ID, "name", key.Name))
 		}
 		ctx, cancel := c.Context()
 		_, err = s.cluster.Propose(ctx, state.RevokeKeyBySecret{Hash: hash[:], At: c.Now.UnixMilli(), Previous: previous, Audit: events})
 		cancel()
 		switch {
-		case cluster.RefusedWith(err, state.CodeNotFound):
+		case replica.RefusedWith(err, state.CodeNotFound):
 			return nil
-		case cluster.RefusedWith(err, state.CodeConflict) && attempt == 0:
+		case replica.RefusedWith(err, state.CodeConflict) && attempt == 0:
 			continue
 		}
 		return err

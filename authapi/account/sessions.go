@@ -3,11 +3,11 @@ package account
 import (
 	"net/http"
 
-	"sluice/authapi/account/password"
-	"sluice/authapi/cluster"
+	"sluice/authapi/account/organization"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
-	"sluice/authapi/organization"
+	"sluice/authapi/password"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -70,19 +70,19 @@ func (s *Service) handleRefresh(c *edge.Call) error {
 	}
 	presented, ok := keys.Parse(req.RefreshToken)
 	if !ok {
-		return errRefreshToken().Because(cluster.WhyRefreshInvalid)
+		return errRefreshToken().Because(replica.WhyRefreshInvalid)
 	}
 	if fromCookie {
 		if err := c.Browser().CheckRefresh(presented.SessionID()); err != nil {
 			return err
 		}
 	}
-	session, err := cluster.Found(s.cluster, func() (*state.Session, error) { return s.state.Session(presented.SessionID()) })
+	session, err := replica.Found(s.cluster, func() (*state.Session, error) { return s.state.Session(presented.SessionID()) })
 	if err != nil {
 		return err
 	}
 	if session == nil {
-		return errRefreshToken().Because(cluster.WhyUnknown)
+		return errRefreshToken().Because(replica.WhyUnknown)
 	}
 	user, err := s.state.User(session.UserID)
 	if err != nil {
@@ -92,7 +92,7 @@ func (s *Service) handleRefresh(c *edge.Call) error {
 		return SessionEnded()
 	}
 	if session.EndedAt != 0 || s.cfg.Auth.SessionDeadline(session.CreatedAt) <= c.Now.UnixMilli() {
-		return endedAnswer(session).Concerning(user.PersonalOrg, cluster.KindSession, session.ID, cluster.WhySessionEnded)
+		return endedAnswer(session).Concerning(user.PersonalOrg, replica.KindSession, session.ID, replica.WhySessionEnded)
 	}
 	pair, err := s.renew(c, keys, presented, user, session, req.OrganizationID)
 	if err != nil {
@@ -109,32 +109,32 @@ func (s *Service) renew(c *edge.Call, keys *credential.Secrets, presented creden
 	next := keys.Successor(presented)
 	ctx, cancel := c.Context()
 	defer cancel()
-	reused := cluster.ByUser(user.ID, c.Event("token.reused", user.PersonalOrg, cluster.KindSession, session.ID))
-	reused.Result = cluster.ResultFailure
-	ended := cluster.ByUser(user.ID, c.Event("session.ended", user.PersonalOrg, cluster.KindSession, session.ID, "reason", endTokenReused))
-	ended.ActorType, ended.ActorID = cluster.KindSystem, ""
+	reused := replica.ByUser(user.ID, c.Event("token.reused", user.PersonalOrg, replica.KindSession, session.ID))
+	reused.Result = replica.ResultFailure
+	ended := replica.ByUser(user.ID, c.Event("session.ended", user.PersonalOrg, replica.KindSession, session.ID, "reason", endTokenReused))
+	ended.ActorType, ended.ActorID = replica.KindSystem, ""
 	expires := s.refreshExpiry(c, session.CreatedAt)
 	cmd := state.RefreshSession{
 		SessionID: session.ID, PresentedHash: presented.Hash(), SuccessorHash: next.Hash(), At: c.Now.UnixMilli(),
-		GraceMillis: s.cfg.Auth.RefreshReuseGrace.Milliseconds(), ExpiresAt: expires, ReuseAudit: cluster.InOrder(reused, ended),
+		GraceMillis: s.cfg.Auth.RefreshReuseGrace.Milliseconds(), ExpiresAt: expires, ReuseAudit: replica.InOrder(reused, ended),
 		Generation: next.Generation(), // every token spent within the grace period may come again, not only the last
 	}
 	if chosen != "" {
 		cmd.OrganizationID = chosen
-		cmd.ChoiceAudit = []state.AuditEvent{cluster.ByUser(user.ID, c.Event("session.switched", chosen, cluster.KindSession, session.ID))}
+		cmd.ChoiceAudit = []state.AuditEvent{replica.ByUser(user.ID, c.Event("session.switched", chosen, replica.KindSession, session.ID))}
 	}
 	res, err := s.cluster.Propose(ctx, cmd)
-	if cluster.RefusedWith(err, state.CodeNotFound) {
+	if replica.RefusedWith(err, state.CodeNotFound) {
 		if chosen == "" {
 			return nil, membershipEnded(user)
 		}
 		return nil, NotAMember()
 	}
-	if cluster.RefusedWith(err, state.CodeSessionEnded) {
+	if replica.RefusedWith(err, state.CodeSessionEnded) {
 		if session, err := s.state.Session(session.ID); err == nil && session != nil && session.EndedAt != 0 {
-			return nil, endedAnswer(session).Concerning(user.PersonalOrg, cluster.KindSession, session.ID, cluster.WhySessionEnded)
+			return nil, endedAnswer(session).Concerning(user.PersonalOrg, replica.KindSession, session.ID, replica.WhySessionEnded)
 		}
-		return nil, SessionEnded().Concerning(user.PersonalOrg, cluster.KindSession, session.ID, cluster.WhySessionEnded)
+		return nil, SessionEnded().Concerning(user.PersonalOrg, replica.KindSession, session.ID, replica.WhySessionEnded)
 	}
 	if err != nil {
 		return nil, err
@@ -167,8 +167,8 @@ func endedAnswer(session *state.Session) *web.Problem {
 
 // Replaced returns the audit event for a sign-in that ends the user's longest idle sessions. The state machine adds their number.
 func Replaced(c *edge.Call, user *state.User) []state.AuditEvent {
-	e := c.Event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", endTooMany)
-	e.ActorType, e.ActorID = cluster.KindSystem, ""
+	e := c.Event("session.ended", user.PersonalOrg, replica.KindUser, user.ID, "reason", endTooMany)
+	e.ActorType, e.ActorID = replica.KindSystem, ""
 	return []state.AuditEvent{e}
 }
 
@@ -183,7 +183,7 @@ func (s *Service) handleLogout(c *edge.Call) error {
 func (s *Service) endSession(c *edge.Call, sessionID, reason string) error {
 	ctx, cancel := c.Context()
 	defer cancel()
-	events, err := s.signedOut(c, cluster.KindSession, sessionID, reason)
+	events, err := s.signedOut(c, replica.KindSession, sessionID, reason)
 	if err != nil {
 		return err
 	}
@@ -201,7 +201,7 @@ func (s *Service) handleLogoutAll(c *edge.Call) error {
 	c.Browser().DropCookies()
 	ctx, cancel := c.Context()
 	defer cancel()
-	events, err := s.signedOut(c, cluster.KindUser, c.Principal.UserID, endLogoutAll)
+	events, err := s.signedOut(c, replica.KindUser, c.Principal.UserID, endLogoutAll)
 	if err != nil {
 		return err
 	}
@@ -262,9 +262,9 @@ func (s *Service) handleEndSession(c *edge.Call) error {
 		c.Browser().DropCookies()
 	}
 	err := s.endSession(c, id, EndRevoked)
-	if cluster.RefusedWith(err, state.CodeNotFound) {
+	if replica.RefusedWith(err, state.CodeNotFound) {
 		if session, err := s.state.Session(id); err == nil && session != nil {
-			return web.NotFound().Concerning("", cluster.KindSession, id, cluster.WhyForeign)
+			return web.NotFound().Concerning("", replica.KindSession, id, replica.WhyForeign)
 		}
 	}
 	return err
@@ -336,9 +336,9 @@ func (s *Service) setPassword(c *edge.Call, user *state.User, req passwordReques
 		User: user, Cleanup: req.cleanup(), roles: organization.Permissions()[organization.OpManageKeys].Roles, Event: c.Event,
 		Set: state.SetPassword{
 			UserID: user.ID, OldHash: user.PasswordHash, NewHash: hash, KeepSessionID: c.Principal.SessionID, At: c.Now.UnixMilli(),
-			Audit: cluster.InOrder(
-				c.Event("user.password_changed", user.PersonalOrg, cluster.KindUser, user.ID),
-				c.Event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", EndPasswordChanged),
+			Audit: replica.InOrder(
+				c.Event("user.password_changed", user.PersonalOrg, replica.KindUser, user.ID),
+				c.Event("session.ended", user.PersonalOrg, replica.KindUser, user.ID, "reason", EndPasswordChanged),
 			),
 		},
 	})

@@ -4,9 +4,9 @@ import (
 	"net/http"
 	"time"
 
-	"sluice/authapi/account/password"
-	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
+	"sluice/authapi/password"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -113,7 +113,7 @@ func (s *Service) handleLogin(c *edge.Call) error {
 		Session: session, MaxSessions: s.cfg.Auth.MaxSessions, PasswordHash: hash,
 		Audit: Created(c, user, &session),
 	}})
-	if cluster.RefusedWith(err, state.CodeNotFound) {
+	if replica.RefusedWith(err, state.CodeNotFound) {
 		// Disabled, deleted, or given another password or second factor while the sign-in was being checked.
 		signInFailed(c, user)
 		return errInvalidCredentials()
@@ -146,11 +146,11 @@ func (s *Service) prove(c *edge.Call, name string, user *state.User, secret stri
 // signInFailed audits a failed sign-in. user is nil if no account has the name. The typed name is not recorded, because it is
 // too often a password.
 func signInFailed(c *edge.Call, user *state.User) {
-	what := web.Concern{Kind: cluster.KindUser}
+	what := web.Concern{Kind: replica.KindUser}
 	if user != nil {
 		what.Organization, what.ID = user.PersonalOrg, user.ID
 	}
-	c.Note(cluster.SessionFailed, what)
+	c.Note(replica.SessionFailed, what)
 }
 
 // checkNewPassword returns what is wrong with the request's new password. once is the result of [Service.prove].
@@ -183,7 +183,7 @@ func (s *Service) replaceOneTime(c *edge.Call, user *state.User, once oneTime, r
 	}
 	set := state.SetPassword{
 		UserID: user.ID, OldHash: user.PasswordHash, NewHash: hash, At: c.Now.UnixMilli(),
-		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.Event("user.password_changed", user.PersonalOrg, cluster.KindUser, user.ID, "replaced", string(once)))},
+		Audit: []state.AuditEvent{replica.ByUser(user.ID, c.Event("user.password_changed", user.PersonalOrg, replica.KindUser, user.ID, "replaced", string(once)))},
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
@@ -192,7 +192,7 @@ func (s *Service) replaceOneTime(c *edge.Call, user *state.User, once oneTime, r
 	} else {
 		_, err = s.cluster.Propose(ctx, set)
 	}
-	if cluster.RefusedWith(err, state.CodeNotFound) || cluster.RefusedWith(err, state.CodeConflict) {
+	if replica.RefusedWith(err, state.CodeNotFound) || replica.RefusedWith(err, state.CodeConflict) {
 		// Used by another request, replaced, or the account is gone or disabled.
 		signInFailed(c, user)
 		return "", nil, errInvalidCredentials()

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"sluice/authapi/cluster"
-	"sluice/authapi/organization"
+	"sluice/authapi/account/organization"
+	"sluice/authapi/replica"
 	"sluice/raftfsm/state"
 )
 
@@ -57,9 +57,9 @@ func (s *Service) revocations(p *PasswordChange, keys []state.APIKey) (commands 
 		c := state.SecureAccount{UserID: p.User.ID, Operator: p.roles == nil, Roles: p.roles, At: p.Set.At}
 		for _, k := range some {
 			c.Keys = append(c.Keys, k.ID)
-			c.Audit = append(c.Audit, p.Event("api_key.revoked", k.OrganizationID, cluster.KindKey, k.ID, "reason", EndPasswordChanged))
+			c.Audit = append(c.Audit, p.Event("api_key.revoked", k.OrganizationID, replica.KindKey, k.ID, "reason", EndPasswordChanged))
 		}
-		c.Audit = cluster.InOrder(c.Audit...)
+		c.Audit = replica.InOrder(c.Audit...)
 		commands = append(commands, c)
 	}
 	return commands

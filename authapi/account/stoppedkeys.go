@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"sluice/authapi/organization"
+	"sluice/authapi/account/organization"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )

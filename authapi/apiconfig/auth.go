@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"sluice/authapi/account/password"
+	"sluice/authapi/password"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )

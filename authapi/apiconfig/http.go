@@ -4,8 +4,8 @@ import (
 	"net/netip"
 	"time"
 
-	"sluice/authapi/edge/identity"
 	"sluice/authapi/web"
+	"sluice/authapi/web/identity"
 )
 
 // HTTP configures the public listener: its address for clients, the proxies in front of it, and its bounds.

@@ -3,7 +3,7 @@ package apiconfig
 import (
 	"crypto/x509"
 
-	"sluice/authapi/internal/mail"
+	"sluice/authapi/base/smtp"
 )
 
 // Mail configures the mail that Sluice sends to users.
@@ -19,13 +19,13 @@ type Mail struct {
 
 // User returns the user name in URL, which may be empty. The error says what is wrong with URL, and does not quote it.
 func (m Mail) User() (string, error) {
-	server, err := mail.ParseURL(m.URL)
+	server, err := smtp.ParseURL(m.URL)
 	return server.User, err
 }
 
 // MaskedURL returns URL with mask in place of its user, which is a secret at some providers. URL need not be valid.
 func (m Mail) MaskedURL(mask string) string {
-	scheme, user, rest := mail.CutUser(m.URL)
+	scheme, user, rest := smtp.CutUser(m.URL)
 	if user == "" {
 		return m.URL
 	}
@@ -33,10 +33,10 @@ func (m Mail) MaskedURL(mask string) string {
 }
 
 // PasswordProblem returns what is probably wrong with Password, or "".
-func (m Mail) PasswordProblem() string { return mail.CredentialProblem(m.Password) }
+func (m Mail) PasswordProblem() string { return smtp.CredentialProblem(m.Password) }
 
 // CheckFrom returns what is wrong with From, or nil.
 func (m Mail) CheckFrom() error {
-	_, err := mail.ParseFrom(m.From)
+	_, err := smtp.ParseFrom(m.From)
 	return err
 }

@@ -22,9 +22,9 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"sluice/authapi"
-	"sluice/authapi/account/password"
 	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/credential"
+	"sluice/authapi/password"
 	"sluice/raftfsm/state"
 )
 

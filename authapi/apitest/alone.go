@@ -4,10 +4,10 @@ import (
 	"context"
 
 	"sluice/authapi/edge"
-	"sluice/authapi/explain"
+	"sluice/authapi/edge/refusal"
+	"sluice/authapi/operator/explain"
 	"sluice/authapi/policy"
-	"sluice/authapi/refusal"
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
 	"sluice/limiter"
 	"sluice/limiter/quota"
 )

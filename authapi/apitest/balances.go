@@ -9,10 +9,11 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest/authtest"
+	"sluice/authapi/apitest/limitstest"
 	"sluice/authapi/policy"
 	"sluice/limiter"
-	"sluice/limiter/balance"
 	"sluice/limiter/quota"
+	"sluice/limiter/quota/balance"
 	"sluice/raftfsm/state"
 )
 
@@ -28,7 +29,7 @@ func Slots(name string, limit int64, by ...policy.Dimension) policy.Policy {
 
 // UseLog gives a configuration from [NewConfig] the limiter that a node has. Its quotas, balances and slots are in the
 // fake cluster's log. [Start] calls it if the settings have such a limit.
-func UseLog(tb testing.TB, c *authapi.Config, change ...func(*limiter.Config)) *authtest.Real {
+func UseLog(tb testing.TB, c *authapi.Config, change ...func(*limiter.Config)) *limitstest.Real {
 	tb.Helper()
 	cluster := c.Cluster.(*authtest.Cluster)
 	cfg := limiter.Config{NodeID: "a", Incarnation: 1, Clock: c.Clock, ReadQuotas: cluster.Quota, OtherQuotas: cluster.OtherQuotas}
@@ -61,7 +62,7 @@ func UseLog(tb testing.TB, c *authapi.Config, change ...func(*limiter.Config)) *
 		}
 	})
 	cluster.Clock.OnAdvance = func() { awaitClock(tb, l) }
-	limits := authtest.NewReal(l)
+	limits := limitstest.NewReal(l)
 	c.Limits = limits
 	return limits
 }

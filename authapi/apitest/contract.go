@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"sluice/authapi/apitest/contract"
-	"sluice/authapi/openapi"
+	"sluice/authapi/web/openapi"
 )
 
 // checker is built before the tests run, so that it delays no request.

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"sluice/authapi"
-	"sluice/authapi/apitest/authtest"
-	"sluice/authapi/cluster"
+	"sluice/authapi/apitest/limitstest"
 	"sluice/authapi/policy"
+	"sluice/authapi/replica"
 	"sluice/limiter"
 	"sluice/limiter/calendar"
 )
@@ -60,7 +60,7 @@ func ManyPolicies(n int) []policy.Policy {
 
 // LimitsWithoutLog returns the real limiter of one node, without quotas. It closes when the test ends. Most tests want
 // [UseLog].
-func LimitsWithoutLog(tb testing.TB, clock cluster.Clock) *authtest.Real {
+func LimitsWithoutLog(tb testing.TB, clock replica.Clock) *limitstest.Real {
 	tb.Helper()
 	l, err := limiter.Open(limiter.Config{NodeID: "a", Incarnation: 1, Clock: clock})
 	if err != nil {
@@ -72,7 +72,7 @@ func LimitsWithoutLog(tb testing.TB, clock cluster.Clock) *authtest.Real {
 		}
 	})
 	l.SetState(limiter.State{HorizonMillis: Epoch.Add(time.Hour).UnixMilli(), Rosters: []limiter.Roster{{Index: 1, Nodes: []string{"a"}}}})
-	return authtest.NewReal(l)
+	return limitstest.NewReal(l)
 }
 
 // Decisions returns what a policy has decided on the server.
@@ -141,9 +141,9 @@ func Monthly(limit int64) limiter.Rule {
 }
 
 // UseQuotas is [UseLog] for a test that makes quotas wait or refuse.
-func UseQuotas(tb testing.TB, c *authapi.Config) *authtest.Quotas {
+func UseQuotas(tb testing.TB, c *authapi.Config) *limitstest.Quotas {
 	tb.Helper()
-	q := &authtest.Quotas{Real: UseLog(tb, c)}
+	q := &limitstest.Quotas{Real: UseLog(tb, c)}
 	c.Limits = q
 	return q
 }

@@ -12,10 +12,11 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest/authtest"
+	"sluice/authapi/apitest/limitstest"
 	"sluice/authapi/edge"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
-	"sluice/authapi/usage/meter"
+	"sluice/authapi/traffic/meter"
 )
 
 // API is a Server on a listener, with fakes behind it.
@@ -23,7 +24,7 @@ type API struct {
 	T       *testing.T
 	Server  *authapi.Server
 	Cluster *authtest.Cluster
-	Limits  *authtest.Limits
+	Limits  *limitstest.Limits
 	Clock   *authtest.Clock
 	now     func() time.Time // the server's clock, which may be the real one
 	limits  policy.Limits    // the server's, which may be a real limiter
@@ -35,9 +36,9 @@ type API struct {
 var Epoch = time.Date(2026, 3, 4, 5, 6, 7, 0, time.UTC)
 
 // NewConfig returns a server's configuration, edited by change if that is not nil, and the fakes in it.
-func NewConfig(change func(*authapi.Config)) (authapi.Config, *authtest.Cluster, *authtest.Limits, *authtest.Clock) {
+func NewConfig(change func(*authapi.Config)) (authapi.Config, *authtest.Cluster, *limitstest.Limits, *authtest.Clock) {
 	clock := authtest.NewClock(Epoch)
-	cluster, limits := authtest.NewCluster(), authtest.NewLimits(clock)
+	cluster, limits := authtest.NewCluster(), limitstest.NewLimits(clock)
 	cluster.Clock = clock
 	cfg := authapi.Config{
 		State: cluster, Cluster: cluster, Limits: limits, Sealer: authtest.NewSealer(), Clock: clock.Now, Nodes: new(alone),

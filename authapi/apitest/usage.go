@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"sluice/authapi"
-	"sluice/authapi/usage"
-	"sluice/authapi/usage/meter"
+	"sluice/authapi/billing/usage"
+	"sluice/authapi/traffic/meter"
 	"sluice/raftfsm/state"
 )
 

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // Timeout bounds the wait for something that must happen. It is long, so that a stall of the machine fails no test.

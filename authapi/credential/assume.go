@@ -4,8 +4,8 @@ import (
 	"errors"
 	"time"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/policy"
+	"sluice/authapi/replica"
 	"sluice/raftfsm/state"
 )
 
@@ -53,7 +53,7 @@ func (s *Store) AssumeUser(set *policy.Set, id, organization string) (*Entry, er
 	}
 	cred := &Entry{Role: auth.Role, Lacks: s.Lacks(user), Principal: &Principal{Method: MethodJWT, UserID: id, OrganizationID: organization}}
 	cred.Personal = !auth.Chosen
-	disabled, err := cluster.OrganizationDisabled(s.state, organization)
+	disabled, err := replica.OrganizationDisabled(s.state, organization)
 	if err != nil {
 		return nil, err
 	}

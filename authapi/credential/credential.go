@@ -30,16 +30,16 @@ import (
 	"log/slog"
 
 	"sluice/authapi/apiconfig"
-	"sluice/authapi/cluster"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
-	"sluice/authapi/warning"
+	"sluice/authapi/replica"
+	"sluice/authapi/traffic/warning"
 	"sluice/raftfsm/state"
 )
 
 // Config is what New needs. A field is required unless its comment says otherwise.
 type Config struct {
-	State  cluster.State
+	State  replica.State
 	Limits policy.Limits
 	Sealer Sealer
 
@@ -55,7 +55,7 @@ type Config struct {
 // Store finds out who owns a key or a token, and caches the result. It is safe for concurrent use.
 type Store struct {
 	cfg    Config
-	state  cluster.State
+	state  replica.State
 	limits policy.Limits
 	sealer Sealer
 

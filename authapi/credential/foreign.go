@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"time"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 )
 
@@ -82,9 +82,9 @@ func (s *Store) foreignEntry(set *policy.Set, t *issuer.Token, failure error, no
 	case err != nil:
 		return nil, err
 	case denial != nil && denial.Subject != "":
-		return nil, described("all tokens of this subject have been revoked").Concerning("", cluster.KindForeignUser, t.Subject, cluster.WhyRevoked).OfIssuer(t.Issuer)
+		return nil, described("all tokens of this subject have been revoked").Concerning("", replica.KindForeignUser, t.Subject, replica.WhyRevoked).OfIssuer(t.Issuer)
 	case denial != nil:
-		return nil, described("the token has been revoked").Concerning("", cluster.KindForeignToken, t.ID, cluster.WhyRevoked).OfIssuer(t.Issuer)
+		return nil, described("the token has been revoked").Concerning("", replica.KindForeignToken, t.ID, replica.WhyRevoked).OfIssuer(t.Issuer)
 	}
 	made := &struct { // in one allocation
 		credential Entry
@@ -108,11 +108,11 @@ func foreignProblem(err error) error {
 	var refusal *issuer.Refusal
 	switch refused := errors.As(err, &refusal); {
 	case refused && refusal.Expired:
-		return described(refusal.Detail).Because(cluster.WhyExpired)
+		return described(refusal.Detail).Because(replica.WhyExpired)
 	case refused && refusal.Inactive:
 		return AsInactive(described(refusal.Detail))
 	case refused:
-		return described(refusal.Detail).Because(cluster.WhyInvalid)
+		return described(refusal.Detail).Because(replica.WhyInvalid)
 	case errors.Is(err, issuer.ErrNotForeign): // its issuer has just been removed
 		return invalidToken()
 	case errors.Is(err, issuer.ErrUnavailable):
@@ -125,11 +125,11 @@ func foreignProblem(err error) error {
 }
 
 // InvalidForeign returns the 401 for a genuine token of another issuer that is meant for other requests.
-func InvalidForeign(detail string) *web.Problem { return described(detail).Because(cluster.WhyInvalid) }
+func InvalidForeign(detail string) *web.Problem { return described(detail).Because(replica.WhyInvalid) }
 
 // AsInactive makes [InactiveToken] true for p, and returns p.
 func AsInactive(p *web.Problem) *web.Problem {
-	p.Because(cluster.WhyInvalid).Concern().Inactive = true
+	p.Because(replica.WhyInvalid).Concern().Inactive = true
 	return p
 }
 

@@ -6,9 +6,9 @@ import (
 	"net/url"
 	"time"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
+	"sluice/authapi/replica"
 	"sluice/raftfsm/state"
 )
 
@@ -21,7 +21,7 @@ func (s *Store) bindOwner(set *policy.Set, cred *Entry) error {
 		return err
 	}
 	if org == nil || org.DeletedAt != 0 {
-		return errors.Join(ErrUnknown, described("the seller of the token's issuer does not exist (auth.issuers.seller)").Because(cluster.WhyUnknown))
+		return errors.Join(ErrUnknown, described("the seller of the token's issuer does not exist (auth.issuers.seller)").Because(replica.WhyUnknown))
 	}
 	owner, err := s.existingOwner(t)
 	if err != nil {
@@ -29,7 +29,7 @@ func (s *Store) bindOwner(set *policy.Set, cred *Entry) error {
 	}
 	if owner == nil {
 		detail := fmt.Sprintf("the token's owner %.200q is not a customer of this API", t.Owner)
-		return errors.Join(ErrUnknown, described(detail).Because(cluster.WhyUnknown))
+		return errors.Join(ErrUnknown, described(detail).Because(replica.WhyUnknown))
 	}
 	// Limits by key count each user of the owner. No real key has such an id.
 	id := t.Issuer + "#" + url.PathEscape(t.Owner) + "/" + url.PathEscape(t.Subject)

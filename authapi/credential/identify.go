@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/issuer"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -119,9 +119,9 @@ func (s *Store) unknownKey(raw []byte) error {
 	case validAPIKey(raw):
 		return errUnknownAPIKey
 	case looksLikeKey(raw, s.cfg.Auth.KeyPrefix) && !s.hasImportedPrefix(raw):
-		return Invalid("the API key is mistyped").Because(cluster.WhyMistyped)
+		return Invalid("the API key is mistyped").Because(replica.WhyMistyped)
 	case len(raw) < ImportedKeyMin:
-		return Invalid("the API key is not valid").Because(cluster.WhyMalformed)
+		return Invalid("the API key is not valid").Because(replica.WhyMalformed)
 	}
 	return errUnknownAPIKey
 }
@@ -129,11 +129,11 @@ func (s *Store) unknownKey(raw []byte) error {
 // StillUnknown returns the 401 for an ErrUnknown that remains after the node has caught up.
 func StillUnknown(err error) *web.Problem {
 	if errors.Is(err, errUnknownAPIKey) {
-		return Invalid("the API key is not valid").Because(cluster.WhyUnknown)
+		return Invalid("the API key is not valid").Because(replica.WhyUnknown)
 	}
-	return Invalid("the token is not valid").Because(cluster.WhyUnknown)
+	return Invalid("the token is not valid").Because(replica.WhyUnknown)
 }
 
 func invalidToken() *web.Problem {
-	return Invalid("the token is not valid").Because(cluster.WhyInvalid)
+	return Invalid("the token is not valid").Because(replica.WhyInvalid)
 }

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"sluice/authapi/cluster"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -104,14 +104,14 @@ func (e *Entry) CheckHolder() *web.Problem {
 		return ofUser.problem()
 	}
 	p := e.Principal
-	who, kind, id, issuedBy := "the customer who owns this API key", cluster.KindKey, p.KeyID, ""
+	who, kind, id, issuedBy := "the customer who owns this API key", replica.KindKey, p.KeyID, ""
 	switch {
 	case p.Foreign != nil:
-		who, kind, id, issuedBy = "the customer who owns this token", cluster.KindForeignUser, p.Foreign.Subject, p.Foreign.Issuer
+		who, kind, id, issuedBy = "the customer who owns this token", replica.KindForeignUser, p.Foreign.Subject, p.Foreign.Issuer
 	case p.Method == MethodJWT:
-		who, kind, id = "the organization of this session", cluster.KindUser, p.UserID
+		who, kind, id = "the organization of this session", replica.KindUser, p.UserID
 	}
-	return Suspended(who).Concerning(p.OrganizationID, kind, id, cluster.WhyOwnerDisabled).OfKey(p.CountedOwner(), p.Environment).OfIssuer(issuedBy)
+	return Suspended(who).Concerning(p.OrganizationID, kind, id, replica.WhyOwnerDisabled).OfKey(p.CountedOwner(), p.Environment).OfIssuer(issuedBy)
 }
 
 // Suspended returns the 403 for a disabled owner or organization. who is the subject of its sentence.
@@ -140,7 +140,7 @@ func (e *Entry) checkNetwork(client netip.Addr) *web.Problem {
 // NetworkRefusal returns the 403 for a client that the credential's networks do not admit.
 func (e *Entry) NetworkRefusal(detail string) *web.Problem {
 	return web.NewProblem(http.StatusForbidden, "network_not_allowed", detail).
-		Concerning(e.Principal.OrganizationID, cluster.KindKey, e.Principal.KeyID, cluster.WhyNetwork).OfKey(e.Principal.CountedOwner(), e.Principal.Environment)
+		Concerning(e.Principal.OrganizationID, replica.KindKey, e.Principal.KeyID, replica.WhyNetwork).OfKey(e.Principal.CountedOwner(), e.Principal.Environment)
 }
 
 // ForwardedMetadata returns the pairs of Config.ForwardedMetadata in the form of a URL's query. e may be nil.

@@ -17,7 +17,7 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
-	"sluice/authapi/cluster"
+	"sluice/authapi/replica"
 	"sluice/raftfsm/state"
 )
 
@@ -59,7 +59,7 @@ type keyring struct {
 
 // ringHolder keeps the newest keyring. Readers take no lock while the epoch stands still.
 type ringHolder struct {
-	state  cluster.State
+	state  replica.State
 	sealer Sealer
 	ring   atomic.Pointer[keyring]
 	mu     sync.Mutex // one load at a time

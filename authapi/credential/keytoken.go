@@ -14,8 +14,8 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/policy"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -66,7 +66,7 @@ func (s *Store) IssueForKey(key *Entry, scope, counted string, now time.Time) (t
 	issued := now.Unix()
 	expires := min(issued+int64(t.ttl/time.Second), key.ValidTo/1000)
 	if expires <= issued { // clients read an expires_in of 0 as "never"
-		return "", 0, Invalid("the API key has expired").Because(cluster.WhyExpired)
+		return "", 0, Invalid("the API key has expired").Because(replica.WhyExpired)
 	}
 	claims := &accessClaims{
 		Issuer: t.issuer, Subject: p.KeyID, Audience: jwt.ClaimStrings{t.issuer}, Expires: &expires, Issued: &issued,

@@ -8,8 +8,8 @@ import (
 	"time"
 	"unicode"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/policy"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -18,7 +18,7 @@ import (
 type Entry struct {
 	Hash      [32]byte // SHA-256 of the credential as sent
 	live      uint64   // policy.Set.Seq of the settings that it was looked up with
-	Epoch     uint64   // cluster.State.Epoch() from before anything was read for it
+	Epoch     uint64   // replica.State.Epoch() from before anything was read for it
 	ValidTo   int64    // Unix milliseconds, exclusive; math.MaxInt64 for never
 	Principal *Principal
 	Role      string     // JWT: in the organization of the principal
@@ -66,21 +66,21 @@ func Invalid(detail string) *web.Problem {
 // refresh a token only after a 401.
 func ExpiredToken(p *web.Problem) bool {
 	about := p.Concern()
-	return about != nil && about.Why == cluster.WhyExpired && about.Kind != cluster.KindKey
+	return about != nil && about.Why == replica.WhyExpired && about.Kind != replica.KindKey
 }
 
 // failedKey is Invalid for a key that is known, and has this counted owner. why is for the audit log of its organization.
 func failedKey(k *state.APIKey, owner, detail, why string) *web.Problem {
-	return Invalid(detail).Concerning(k.OrganizationID, cluster.KindKey, k.ID, why).OfKey(owner, k.Env())
+	return Invalid(detail).Concerning(k.OrganizationID, replica.KindKey, k.ID, why).OfKey(owner, k.Env())
 }
 
 func replacedKey(k *state.APIKey, owner string) *web.Problem {
-	return failedKey(k, owner, "the API key has been replaced", cluster.WhyReplaced)
+	return failedKey(k, owner, "the API key has been replaced", replica.WhyReplaced)
 }
 
 // failedSession is Invalid for a genuine token of a session that has ended.
 func failedSession(cl *Claims) *web.Problem {
-	return Invalid("the session has ended").Concerning(cl.OrganizationID, cluster.KindSession, cl.SessionID, cluster.WhySessionEnded)
+	return Invalid("the session has ended").Concerning(cl.OrganizationID, replica.KindSession, cl.SessionID, replica.WhySessionEnded)
 }
 
 // Lookup checks a credential against this node's state, without catching up. keyOnly says that it came where only an API key
@@ -140,9 +140,9 @@ func (s *Store) keyEntry(set *policy.Set, auth *state.KeyAuth, hash [32]byte, no
 	validTo, keyState := Never, auth.Resolve(nowMillis)
 	switch {
 	case keyState == state.KeyRevoked:
-		return nil, failedKey(k, owner, "the API key has been revoked", cluster.WhyRevoked)
+		return nil, failedKey(k, owner, "the API key has been revoked", replica.WhyRevoked)
 	case keyState == state.KeyExpired:
-		return nil, failedKey(k, owner, "the API key has expired", cluster.WhyExpired)
+		return nil, failedKey(k, owner, "the API key has expired", replica.WhyExpired)
 	case subtle.ConstantTimeCompare(hash[:], k.Hash) == 1:
 	case subtle.ConstantTimeCompare(hash[:], k.PreviousHash) == 1:
 		if k.PreviousUntil <= nowMillis {
@@ -157,7 +157,7 @@ func (s *Store) keyEntry(set *policy.Set, auth *state.KeyAuth, hash [32]byte, no
 	}
 	suspended := k.DisabledBy == state.ByOwner || k.DisabledBy == state.ByDisabledOrganization // Entry.CheckUse refuses it, with a 403
 	if keyState == state.KeyDisabled && !suspended {
-		return nil, failedKey(k, owner, "the API key is disabled", cluster.WhyDisabled)
+		return nil, failedKey(k, owner, "the API key is disabled", replica.WhyDisabled)
 	}
 	fields, err := s.fieldsOf(&auth.Key)
 	if err != nil {
@@ -176,7 +176,7 @@ func (s *Store) lookupToken(set *policy.Set, raw []byte, now time.Time) (*Entry,
 	case errors.Is(err, ErrUnknownKey):
 		return nil, ErrUnknown
 	case errors.Is(err, ErrTokenExpired):
-		return nil, Invalid("the token has expired").Because(cluster.WhyExpired)
+		return nil, Invalid("the token has expired").Because(replica.WhyExpired)
 	case errors.Is(err, ErrTokenInvalid):
 		return nil, invalidToken()
 	default:

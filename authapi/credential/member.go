@@ -1,8 +1,8 @@
 package credential
 
 import (
-	"sluice/authapi/cluster"
 	"sluice/authapi/policy"
+	"sluice/authapi/replica"
 	"sluice/raftfsm/state"
 )
 
@@ -16,7 +16,7 @@ func (s *Store) sessionPayer(set *policy.Set, cl *Claims, auth *state.TokenAuth)
 		return policy.Payer{}, ErrUnknown // this node may be behind both the membership and the refresh that chose it
 	case auth.Role == "":
 		return policy.Payer{}, Invalid("the user is no longer a member of the token's organization").
-			Concerning(auth.OrganizationID, cluster.KindSession, cl.SessionID, cluster.WhyRevoked)
+			Concerning(auth.OrganizationID, replica.KindSession, cl.SessionID, replica.WhyRevoked)
 	}
 	org, err := s.state.Organization(auth.OrganizationID)
 	if err != nil {

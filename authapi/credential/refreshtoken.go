@@ -14,7 +14,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"sluice/authapi/cluster"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -68,13 +68,13 @@ func hmacSum(key []byte, parts ...[]byte) []byte {
 
 // refreshKeyHolder loads the Secrets, and reloads them if a restored backup has brought different ones.
 type refreshKeyHolder struct {
-	state  cluster.State
+	state  replica.State
 	sealer Sealer
 	loaded atomic.Pointer[loadedRefreshKeys]
 }
 
 type loadedRefreshKeys struct {
-	epoch  uint64 // cluster.State.Epoch() from before the read
+	epoch  uint64 // replica.State.Epoch() from before the read
 	sealed []byte
 	keys   *Secrets
 }

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"sluice/authapi/apiconfig"
-	"sluice/authapi/cluster"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
+	"sluice/authapi/replica"
 	"sluice/raftfsm/state"
 )
 
@@ -77,7 +77,7 @@ func (s *Store) sampleSession(set *policy.Set, org *state.Organization, role str
 
 // sampleRecords is the state of one sample. It has only the methods that a look-up calls.
 type sampleRecords struct {
-	cluster.State
+	replica.State
 	org   state.Organization
 	owner *state.Owner
 	key   state.APIKey

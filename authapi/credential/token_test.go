@@ -20,13 +20,13 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"sluice/authapi/apiconfig"
-	"sluice/authapi/cluster"
+	"sluice/authapi/replica"
 	"sluice/raftfsm/state"
 )
 
 // keyState is a state that has only signing keys.
 type keyState struct {
-	cluster.State
+	replica.State
 	epoch uint64
 	keys  []state.SigningKey
 }

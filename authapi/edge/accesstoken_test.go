@@ -8,7 +8,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/cluster"
+	"sluice/authapi/replica"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -94,7 +94,7 @@ func TestLimits_UserGetsTheMostGenerousPlan(t *testing.T) {
 }
 
 // unlisted cannot list memberships.
-type unlisted struct{ cluster.State }
+type unlisted struct{ replica.State }
 
 func (unlisted) MembershipsOf(string) ([]state.Membership, error) {
 	return nil, errors.New("memberships listed")

@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"net/http"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
-	"sluice/authapi/internal/header"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
 	"sluice/raftfsm/state"
 )
 
@@ -15,18 +15,18 @@ import (
 func (c *Call) Event(name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent {
 	e := state.AuditEvent{
 		ID: web.NewID(web.IDEvent, c.Now), OrganizationID: organizationID, Event: name, SubjectType: subjectType, SubjectID: subjectID,
-		IP: c.ClientIP, UserAgent: c.UserAgent(), RequestID: c.RequestID, Result: cluster.ResultSuccess, At: c.Now.UnixMilli(),
+		IP: c.ClientIP, UserAgent: c.UserAgent(), RequestID: c.RequestID, Result: replica.ResultSuccess, At: c.Now.UnixMilli(),
 	}
 	switch c.Principal.Method {
 	case credential.MethodJWT:
-		e.ActorType, e.ActorID = cluster.KindUser, c.Principal.UserID
+		e.ActorType, e.ActorID = replica.KindUser, c.Principal.UserID
 	case credential.MethodAPIKey:
-		e.ActorType, e.ActorID = cluster.KindKey, c.Principal.KeyID
+		e.ActorType, e.ActorID = replica.KindKey, c.Principal.KeyID
 	default:
-		e.ActorType = cluster.KindAnonymous
+		e.ActorType = replica.KindAnonymous
 	}
 	if t := c.Principal.Foreign; t != nil {
-		e.ActorType, e.ActorID, e.Detail = cluster.KindForeignUser, t.Subject, []state.Pair{{Name: "issuer", Value: t.Issuer}}
+		e.ActorType, e.ActorID, e.Detail = replica.KindForeignUser, t.Subject, []state.Pair{{Name: "issuer", Value: t.Issuer}}
 	}
 	for i := 0; i+1 < len(detail); i += 2 {
 		e.Detail = append(e.Detail, state.Pair{Name: detail[i], Value: detail[i+1]})
@@ -41,7 +41,7 @@ func (c *Call) UserAgent() string {
 }
 
 // Note counts an incident of the caller for the audit log. detail is pairs of name and value.
-func (c *Call) Note(kind cluster.IncidentKind, what web.Concern, detail ...string) {
+func (c *Call) Note(kind replica.IncidentKind, what web.Concern, detail ...string) {
 	actor := cmp.Or(c.Principal.UserID, c.Principal.KeyID)
 	if t := c.Principal.Foreign; t != nil {
 		actor = t.Issuer + " " + t.Subject
@@ -59,8 +59,8 @@ func (c *Call) Note(kind cluster.IncidentKind, what web.Concern, detail ...strin
 // noteRefusal audits a response that refused the caller.
 func (c *Call) noteRefusal(p *web.Problem) {
 	switch {
-	case p.Concern() != nil && (p.Status == http.StatusUnauthorized || p.Concern().Why == cluster.WhyNetwork || p.Concern().Why == cluster.WhyOwnerDisabled):
-		c.Note(cluster.CredentialFailed, *p.Concern())
+	case p.Concern() != nil && (p.Status == http.StatusUnauthorized || p.Concern().Why == replica.WhyNetwork || p.Concern().Why == replica.WhyOwnerDisabled):
+		c.Note(replica.CredentialFailed, *p.Concern())
 	case c.Principal.Method == credential.MethodAnonymous:
 		// There is no actor to audit.
 	case p.Concern() != nil:
@@ -79,9 +79,9 @@ func (c *Call) noteDenied(p *web.Problem, what web.Concern) {
 		endpoint = "route " + c.to.target.Name // without the method, which may be any text
 	}
 	if what.ID == "" {
-		what.Kind, what.ID = cluster.KindEndpoint, endpoint
-		c.Note(cluster.AccessDenied, what, "code", p.Code)
+		what.Kind, what.ID = replica.KindEndpoint, endpoint
+		c.Note(replica.AccessDenied, what, "code", p.Code)
 		return
 	}
-	c.Note(cluster.AccessDenied, what, "code", p.Code, "endpoint", endpoint)
+	c.Note(replica.AccessDenied, what, "code", p.Code, "endpoint", endpoint)
 }

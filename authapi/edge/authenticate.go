@@ -6,18 +6,18 @@ import (
 	"errors"
 	"net/http"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
-	"sluice/authapi/internal/waiting"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
+	"sluice/authapi/replica"
+	"sluice/authapi/replica/waiting"
 	"sluice/authapi/web"
 )
 
 // authenticator finds out who sends a request, and makes that caller pay for it.
 type authenticator struct {
 	credentials *credential.Store
-	cluster     *cluster.Client
+	cluster     *replica.Client
 	requests    *Traffic
 	serveStale  bool
 	sampler     *Sampler // nil in every Edge that serves
@@ -218,7 +218,7 @@ func (c *Call) reject(p *web.Problem) error {
 // its limit: a 429 would say that waiting helps. The key is genuine, so nobody is guessing.
 func pausedKey(p *web.Problem) bool {
 	k := p.Concern()
-	return k != nil && k.Kind == cluster.KindKey && (k.Why == cluster.WhyDisabled || k.Why == cluster.WhyExpired)
+	return k != nil && k.Kind == replica.KindKey && (k.Why == replica.WhyDisabled || k.Why == replica.WhyExpired)
 }
 
 // resolve looks a credential up in the state, and then at its issuer. If the state is stale, it can only refuse.

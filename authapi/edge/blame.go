@@ -4,9 +4,9 @@ import (
 	"net/http"
 	"net/netip"
 
-	"sluice/authapi/internal/header"
-	"sluice/authapi/refusal"
+	"sluice/authapi/edge/refusal"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
 )
 
 // This file tells the operators which settings have refused a request. Code that compares a request with a setting names it, with

@@ -4,8 +4,8 @@ import (
 	"net/http"
 
 	"sluice/authapi/edge/browser"
-	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/web/header"
 )
 
 // Browser returns c as it concerns cookies and CSRF.

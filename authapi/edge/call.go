@@ -8,13 +8,13 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge/conn"
-	"sluice/authapi/internal/header"
-	"sluice/authapi/internal/waiting"
 	"sluice/authapi/policy"
-	"sluice/authapi/requestlog"
+	"sluice/authapi/replica"
+	"sluice/authapi/replica/waiting"
+	"sluice/authapi/traffic/requestlog"
+	"sluice/authapi/web/header"
 )
 
 // Call is one request on its way through a handler. It lives as long as the handler: nothing in it, and no bytes of
@@ -38,9 +38,9 @@ type Call struct {
 	// traced holds the request's span and none of its bytes; nil if the request is not traced.
 	traced context.Context
 	// watcher is that of [Call.Watch], or nil.
-	watcher cluster.Watcher
+	watcher replica.Watcher
 	// changes is nil until [Call.Context] is called.
-	changes *cluster.Changes
+	changes *replica.Changes
 	// wait is nil unless an attempt has failed for something that may come back. delay is the time from the request's arrival to Now.
 	wait  *waiting.Request
 	delay time.Duration
@@ -92,17 +92,17 @@ func (c *Call) Context() (context.Context, context.CancelFunc) {
 		parent = context.Background()
 	}
 	if c.watcher != nil {
-		parent = cluster.WithWatcher(parent, c.watcher)
+		parent = replica.WithWatcher(parent, c.watcher)
 	}
 	if c.changes == nil {
-		c.changes = new(cluster.Changes)
+		c.changes = new(replica.Changes)
 	}
-	parent = cluster.WithChanges(parent, c.changes)
-	return context.WithTimeout(cluster.WithLevelGuard(parent, cluster.KeepLevel), c.edge.cfg.HandlerTimeout)
+	parent = replica.WithChanges(parent, c.changes)
+	return context.WithTimeout(replica.WithLevelGuard(parent, replica.KeepLevel), c.edge.cfg.HandlerTimeout)
 }
 
 // Watch makes w watch the commands that are proposed with a later [Call.Context].
-func (c *Call) Watch(w cluster.Watcher) { c.watcher = w }
+func (c *Call) Watch(w replica.Watcher) { c.watcher = w }
 
 var callPool = sync.Pool{New: func() any {
 	return &Call{

@@ -9,11 +9,11 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
-	"sluice/authapi/edge/callers"
-	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/replica"
+	"sluice/authapi/traffic/callers"
+	"sluice/authapi/web/header"
 )
 
 // This file tells the table of callers who has sent a request, and how the request has ended.
@@ -67,7 +67,7 @@ func (c *Call) countRefusal(status int, now time.Time) {
 	limit, exhausted := c.decision.Exhausted()
 	permitted := c.Credential != nil && c.checkResults.denial == nil
 	switch k := c.checkResults.failedKey; {
-	case k != nil && k.Why == cluster.WhyExpired && cause == callers.Unauthorized:
+	case k != nil && k.Why == replica.WhyExpired && cause == callers.Unauthorized:
 		table.End(caller, cause, now, c.expiredAsAgreed)
 	case exhausted && permitted && c.checkResults.limited(status) && cause != callers.NoRoute:
 		caller.Subject = subjectOf(c.Credential)

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"sluice/authapi/credential"
-	"sluice/authapi/edge/callers"
 	"sluice/authapi/policy"
-	"sluice/limiter/balance"
+	"sluice/authapi/traffic/callers"
 	"sluice/limiter/quota"
+	"sluice/limiter/quota/balance"
 )
 
 // This file decides whether a caller's end was agreed: a key's own expiry, or a quota or balance that the customer has spent. If the

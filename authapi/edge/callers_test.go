@@ -12,8 +12,8 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest"
-	"sluice/authapi/edge/callers"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/traffic/callers"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )

@@ -4,8 +4,8 @@ import (
 	"errors"
 
 	"sluice/authapi/credential"
-	"sluice/authapi/internal/waiting"
 	"sluice/authapi/policy"
+	"sluice/authapi/replica/waiting"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )

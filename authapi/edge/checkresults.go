@@ -4,7 +4,7 @@ import (
 	"errors"
 	"net/http"
 
-	"sluice/authapi/cluster"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 )
 
@@ -26,14 +26,14 @@ type checkResults struct {
 
 // noteFailedKey makes the request count for the key that p turns away, if p names one.
 func (r *checkResults) noteFailedKey(p *web.Problem) {
-	if k := p.Concern(); k != nil && (k.Kind == cluster.KindKey || k.Why == cluster.WhyOwnerDisabled) {
+	if k := p.Concern(); k != nil && (k.Kind == replica.KindKey || k.Why == replica.WhyOwnerDisabled) {
 		r.failedKey = k
 	}
 }
 
 // failedKeyID returns the id of the key that was not accepted, or "".
 func (r *checkResults) failedKeyID() string {
-	if k := r.failedKey; k != nil && k.Kind == cluster.KindKey {
+	if k := r.failedKey; k != nil && k.Kind == replica.KindKey {
 		return k.ID
 	}
 	return ""

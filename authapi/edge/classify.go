@@ -7,9 +7,9 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/edge/conn"
-	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
 )
 
 // This file finds out what a request is. Start with [Edge.classify]. target.go says which endpoint or route has a path.

@@ -14,7 +14,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy/route"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 func TestUnusedConnection_ClosesSilently(t *testing.T) {

@@ -18,8 +18,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/web/header"
 )
 
 // clientAddress returns the client of a request from peer with these lines of a header.

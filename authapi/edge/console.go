@@ -4,10 +4,10 @@ import (
 	"net/http"
 	"slices"
 
-	"sluice/authapi/console"
-	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
+	"sluice/authapi/web/console"
+	"sluice/authapi/web/header"
 )
 
 // ConsoleConfig says where the public listener serves the console.

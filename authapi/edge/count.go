@@ -7,7 +7,7 @@ import (
 
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
-	"sluice/authapi/usage/meter"
+	"sluice/authapi/traffic/meter"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )

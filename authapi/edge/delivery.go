@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/authapi/edge/conn"
 	"sluice/authapi/policy"
-	"sluice/authapi/tick"
 )
 
 // This file bills a check only if its response has left for a caller that is still connected. A proxy or a service that gets no response

@@ -10,10 +10,10 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"sluice/authapi/edge/identity"
-	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
+	"sluice/authapi/web/identity"
 )
 
 // Description is a request that a proxy asks about over another protocol, such as Envoy's gRPC check.

@@ -49,32 +49,32 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"sluice/authapi/apiconfig"
-	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge/browser"
-	"sluice/authapi/edge/callers"
 	"sluice/authapi/edge/conn"
-	"sluice/authapi/edge/identity"
-	"sluice/authapi/internal/waiting"
+	"sluice/authapi/edge/refusal"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
-	"sluice/authapi/refusal"
-	"sluice/authapi/requestlog"
-	"sluice/authapi/usage/meter"
-	"sluice/authapi/warning"
+	"sluice/authapi/replica"
+	"sluice/authapi/replica/waiting"
+	"sluice/authapi/traffic/callers"
+	"sluice/authapi/traffic/meter"
+	"sluice/authapi/traffic/requestlog"
+	"sluice/authapi/traffic/warning"
+	"sluice/authapi/web/identity"
 )
 
 // Config is what New needs. A field is required unless its comment says otherwise.
 type Config struct {
-	State       cluster.State
-	Cluster     *cluster.Client
-	Incidents   *cluster.Incidents
+	State       replica.State
+	Cluster     *replica.Client
+	Incidents   *replica.Incidents
 	Limits      policy.Limits
 	Shadows     *policy.Shadows
 	Credentials *credential.Store
 	Acceptor    *conn.Acceptor
 	Browsers    *browser.Rules
-	Clock       cluster.Clock
+	Clock       replica.Clock
 	Logger      *slog.Logger
 
 	Meter       *meter.Meter
@@ -96,15 +96,15 @@ type Config struct {
 type Edge struct {
 	pulse       pulse
 	cfg         Config
-	state       cluster.State
-	cluster     *cluster.Client
-	incidents   *cluster.Incidents
+	state       replica.State
+	cluster     *replica.Client
+	incidents   *replica.Incidents
 	limits      policy.Limits
 	shadows     *policy.Shadows
 	credentials *credential.Store
 	acceptor    *conn.Acceptor
 	browsers    *browser.Rules
-	clock       cluster.Clock
+	clock       replica.Clock
 	log         *slog.Logger
 	conns       conn.Tracker
 	room        *waiting.Room

@@ -3,9 +3,9 @@ package edge
 import (
 	"net/netip"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 )
 
@@ -21,7 +21,7 @@ func (a *authenticator) askIssuer(c *Call, raw []byte, hash [32]byte) (*credenti
 // The issuer is not asked, because it must never get a mistyped key.
 func (c *Call) withPlaceForTokens(p *web.Problem) *web.Problem {
 	about, store := p.Concern(), c.edge.credentials
-	unknownKey := c.sent.asKey && about != nil && (about.Why == cluster.WhyUnknown || about.Why == cluster.WhyMalformed)
+	unknownKey := c.sent.asKey && about != nil && (about.Why == replica.WhyUnknown || about.Why == replica.WhyMalformed)
 	if !unknownKey || !store.Issuers().Introspects(c.sent.text) || store.MeantForSluice(c.sent.text) {
 		return p
 	}

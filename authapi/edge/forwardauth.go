@@ -5,10 +5,10 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"sluice/authapi/internal/header"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
 )
 
 // This file reads how a proxy describes the request that it asks about. Start with [readForwarded] and [forwardedRequest.Need].

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"encoding/base64"
 
-	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
 )
 
 // This file passes a verified token on to the application. It is apart from the identity headers, because policies can count by those.

@@ -4,10 +4,10 @@ import (
 	"crypto/rand"
 	"net/http"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
-	"sluice/authapi/usage/meter"
+	"sluice/authapi/replica"
+	"sluice/authapi/traffic/meter"
 	"sluice/authapi/web"
 	"sluice/limiter/quota"
 )
@@ -33,9 +33,9 @@ func (q *Check) hold(c *Call, service *credential.Entry) *policy.Hold {
 		ctx, cancel := c.Context()
 		defer cancel()
 		change := quota.HoldChange{ID: id, Organization: organization, Open: h, TTL: q.HoldFor.Milliseconds()}
-		cluster.NameHold(q.Claim, id)
+		replica.NameHold(q.Claim, id)
 		result, err := c.edge.cluster.OpenHold(ctx, change, q.Claim)
-		if cluster.RefusedWith(err, string(quota.NoRoom)) { // a verdict, because an error would pass a service that fails open
+		if replica.RefusedWith(err, string(quota.NoRoom)) { // a verdict, because an error would pass a service that fails open
 			return false, web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceeded",
 				"the organization has the maximum number of balances, entries and holds; a hold counts until an hour after its end")
 		}

@@ -6,11 +6,11 @@ import (
 	"slices"
 
 	"sluice/authapi/credential"
-	"sluice/authapi/edge/identity"
-	"sluice/authapi/internal/header"
 	"sluice/authapi/issuer"
-	"sluice/authapi/warning"
+	"sluice/authapi/traffic/warning"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
+	"sluice/authapi/web/identity"
 )
 
 // Claims reports whether a request header, in any spelling, holds a credential or may be set only by this node or a proxy.

@@ -9,9 +9,9 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/authapi/edge"
-	"sluice/authapi/edge/identity"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
+	"sluice/authapi/web/identity"
 	"sluice/raftfsm/state"
 )
 

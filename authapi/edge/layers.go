@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"sluice/authapi/credential"
-	"sluice/authapi/internal/header"
+	"sluice/authapi/web/header"
 )
 
 // gatherCaller names what a request with a valid credential spends from.

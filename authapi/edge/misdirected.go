@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"sluice/authapi/policy/route"
-	"sluice/authapi/warning"
+	"sluice/authapi/traffic/warning"
 )
 
 // This file tells the operators if an application gets one of Sluice's own calls. The caller sees only the application's response,

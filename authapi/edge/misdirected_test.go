@@ -9,7 +9,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy/route"
-	"sluice/authapi/warning"
+	"sluice/authapi/traffic/warning"
 )
 
 func TestGateway_MisdirectedCallNamesAPIHosts(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/edge/conn"
 	"sluice/authapi/policy/route"
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
 	"sluice/authapi/web"
 )
 

@@ -14,9 +14,9 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/authapi/edge"
-	"sluice/authapi/explain"
+	"sluice/authapi/operator/explain"
 	"sluice/authapi/policy/route"
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
 	"sluice/authapi/web"
 )
 

@@ -7,13 +7,13 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/cluster"
+	"sluice/authapi/replica"
 	"sluice/raftfsm/state"
 )
 
 // countedState counts what looking a key up costs.
 type countedState struct {
-	cluster.State
+	replica.State
 	lookups atomic.Int64
 }
 

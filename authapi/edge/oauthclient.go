@@ -7,8 +7,8 @@ import (
 	"net/url"
 	"strings"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 )
 
@@ -59,7 +59,7 @@ func (o *oauthClient) Secret(keys *credential.Store, id, secret string) []byte {
 // Check returns a 401 if the OAuth client id is the id of a different key. Any other client id is accepted.
 func (o *oauthClient) Check(keyID string) error {
 	if isKeyID(o.id) && o.id != keyID {
-		return credential.Invalid("the client's id does not match its key").Because(cluster.WhyMalformed)
+		return credential.Invalid("the client's id does not match its key").Because(replica.WhyMalformed)
 	}
 	return nil
 }

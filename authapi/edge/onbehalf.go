@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"sluice/authapi/credential"
-	"sluice/authapi/internal/waiting"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
-	"sluice/authapi/requestlog"
+	"sluice/authapi/replica/waiting"
+	"sluice/authapi/traffic/requestlog"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )

@@ -10,10 +10,10 @@ import (
 
 	"sluice/authapi/credential"
 	"sluice/authapi/edge/conn"
-	"sluice/authapi/internal/header"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
 )
 
 // This file judges an admitted request again while its connection or transfer goes on. Start with [Edge.StillAdmits].

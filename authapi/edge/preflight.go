@@ -6,11 +6,11 @@ import (
 	"net/http"
 	"regexp"
 
-	"sluice/authapi/internal/header"
 	"sluice/authapi/policy"
-	"sluice/authapi/requestlog"
-	"sluice/authapi/warning"
+	"sluice/authapi/traffic/requestlog"
+	"sluice/authapi/traffic/warning"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
 )
 
 // This file is about the CORS preflights that Sluice does not handle itself. Anybody can send one, and a handler that ignores the

@@ -8,8 +8,8 @@ import (
 
 	"sluice/authapi/credential"
 	"sluice/authapi/policy/route"
-	"sluice/authapi/requestlog"
-	"sluice/authapi/usage/meter"
+	"sluice/authapi/traffic/meter"
+	"sluice/authapi/traffic/requestlog"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )

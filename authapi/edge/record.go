@@ -9,17 +9,17 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge/conn"
-	"sluice/authapi/edge/internal/http2"
-	"sluice/authapi/internal/header"
+	"sluice/authapi/edge/http2"
+	"sluice/authapi/edge/refusal"
 	"sluice/authapi/policy"
-	"sluice/authapi/refusal"
-	"sluice/authapi/requestlog"
-	"sluice/authapi/usage/meter"
-	"sluice/authapi/warning"
+	"sluice/authapi/replica"
+	"sluice/authapi/traffic/meter"
+	"sluice/authapi/traffic/requestlog"
+	"sluice/authapi/traffic/warning"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
 	"sluice/limiter"
 	"sluice/limiter/quota"
 )
@@ -59,7 +59,7 @@ func (r *record) noteCaller(p *credential.Principal, results *checkResults) {
 	}
 	if k := results.failedKey; k != nil {
 		entry.OrganizationID, entry.Owner = k.Organization, k.Owner
-		if k.Kind == cluster.KindUser { // the session of a disabled organization
+		if k.Kind == replica.KindUser { // the session of a disabled organization
 			entry.UserID = k.ID
 		}
 	}

@@ -5,8 +5,8 @@ import (
 	"net/http"
 
 	"sluice/authapi/credential"
+	"sluice/authapi/edge/refusal"
 	"sluice/authapi/policy"
-	"sluice/authapi/refusal"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/raftfsm/state"

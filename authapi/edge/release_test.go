@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"sluice/authapi/apitest"
-	"sluice/authapi/cluster"
-	"sluice/limiter/longtest"
+	"sluice/authapi/replica"
+	"sluice/limiter/base/longtest"
 )
 
-var fullDisk = cluster.HealthCheck{Name: "storage", Err: errors.New("full")}
+var fullDisk = replica.HealthCheck{Name: "storage", Err: errors.New("full")}
 
 // begin sends a GET, and returns the response before its body.
 func (w *wire) begin(path string) *http.Response {
@@ -90,7 +90,7 @@ func TestStaleNode_KeepsYoungConnections_Long(t *testing.T) {
 	t.Parallel()
 	stale, electing := apitest.StartRealTime(t, nil), apitest.StartRealTime(t, nil)
 	stale.Cluster.Stale.Store(true)
-	electing.Cluster.SetHealth(cluster.HealthCheck{Name: "leader", Err: errors.New("no leader known"), Electing: true})
+	electing.Cluster.SetHealth(replica.HealthCheck{Name: "leader", Err: errors.New("no leader known"), Electing: true})
 	kept := dialWire(electing)
 	io.Copy(io.Discard, kept.begin("/livez").Body)
 	began := time.Now()

@@ -7,11 +7,11 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
-	"sluice/authapi/requestlog"
+	"sluice/authapi/replica"
+	"sluice/authapi/traffic/requestlog"
 	"sluice/raftfsm/state"
 )
 
@@ -165,7 +165,7 @@ func (c *Call) flagTerms(code string) {
 	switch {
 	case p.Foreign != nil, deniedToken, code == "csrf_failed", code == "malformed_request", code == "site_mismatch":
 		c.record.entry.Terms.AddFlags(requestlog.Incomplete)
-	case failed != nil && failed.Why == cluster.WhyReplaced:
+	case failed != nil && failed.Why == replica.WhyReplaced:
 		c.record.entry.Terms.AddFlags(requestlog.ReplacedSecret)
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/authapi/edge"
+	"sluice/authapi/edge/refusal"
 	"sluice/authapi/policy/route"
-	"sluice/authapi/refusal"
 )
 
 type rulesByRoute = map[string][]route.RouteRule

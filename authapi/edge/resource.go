@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi/internal/header"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
 	"sluice/raftfsm/state"
 )
 

@@ -7,8 +7,8 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/edge/conn"
-	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
 )
 
 // source says who has made a response.

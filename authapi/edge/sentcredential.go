@@ -4,10 +4,10 @@ import (
 	"bytes"
 	"crypto/sha256"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
-	"sluice/authapi/internal/header"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
 )
 
 // This file reads a request's credential. Start with [authenticator.readCredential]. Nothing here judges the credential.
@@ -109,7 +109,7 @@ func (a *authenticator) readUsualHeaders(c *Call, s *sentCredential) *web.Proble
 	case s.text != nil && !bytes.Equal(s.text, token):
 		return web.TwoCredentials()
 	case !ok:
-		return credential.Invalid(`Authorization must contain "Bearer" and a token`).Because(cluster.WhyMalformed)
+		return credential.Invalid(`Authorization must contain "Bearer" and a token`).Because(replica.WhyMalformed)
 	}
 	s.addCopy(token)
 	return nil
@@ -135,7 +135,7 @@ func (a *authenticator) readNamedPlaces(c *Call, s *sentCredential) *web.Problem
 	case bad != nil:
 		return bad
 	case named.NotBase64:
-		return credential.Invalid("HTTP Basic must contain a user name, a colon and the key, in Base64").Because(cluster.WhyMalformed)
+		return credential.Invalid("HTTP Basic must contain a user name, a colon and the key, in Base64").Because(replica.WhyMalformed)
 	case named.NoPassword && a.mereName(c, named.Value):
 	case len(s.text) > 0 && named.Value != nil:
 		if !bytes.Equal(s.text, named.Value) {

@@ -12,7 +12,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/edge/conn"
-	"sluice/authapi/edge/internal/http2"
+	"sluice/authapi/edge/http2"
 	"sluice/authapi/web"
 )
 

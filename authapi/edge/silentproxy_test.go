@@ -7,7 +7,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/warning"
+	"sluice/authapi/traffic/warning"
 )
 
 func TestSilentProxy_WarnsAfterARefusalByAddress(t *testing.T) {

@@ -2,8 +2,8 @@ package edge
 
 import (
 	"sluice/authapi/credential"
-	"sluice/authapi/internal/header"
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
+	"sluice/authapi/web/header"
 )
 
 // recordForProbe keeps a record apart if the request is one of `sluice probe`, or a check about one. The entry must be filled.

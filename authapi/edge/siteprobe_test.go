@@ -10,7 +10,7 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/edge"
 	"sluice/authapi/policy/route"
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
 	"sluice/authapi/web"
 )
 

@@ -12,7 +12,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 const (

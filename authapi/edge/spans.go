@@ -9,9 +9,9 @@ import (
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
 
-	"sluice/authapi/internal/header"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
 	"sluice/limiter"
 )
 

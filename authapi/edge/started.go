@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"sluice/authapi/edge/conn"
-	"sluice/authapi/internal/header"
-	"sluice/authapi/internal/waiting"
+	"sluice/authapi/replica/waiting"
+	"sluice/authapi/web/header"
 	"sluice/raftfsm/state"
 )
 

@@ -9,10 +9,10 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/cluster"
-	"sluice/authapi/gubernatorpb"
+	"sluice/authapi/check/gubernatorpb"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/replica"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -76,7 +76,7 @@ func TestStart_ObeysTheBoundsForWaiting(t *testing.T) {
 						c.Limits = leaderlessLimits{c.Limits}
 					}
 				})
-				e.Cluster.SetHealth(cluster.HealthCheck{Name: "limiter", Err: state.ErrUnavailable})
+				e.Cluster.SetHealth(replica.HealthCheck{Name: "limiter", Err: state.ErrUnavailable})
 				key := e.PutKey(nil, "events:read", "limits:check")
 				defer time.AfterFunc(tc.startAt, func() { close(started) }).Stop()
 				time.Sleep(tc.sendAt)

@@ -4,10 +4,10 @@ import (
 	"bytes"
 	"strings"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
-	"sluice/authapi/internal/header"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
 )
 
 // This file finds and removes the credential that a page sends among the subprotocols of a WebSocket.
@@ -37,7 +37,7 @@ func subprotocolCredential(h *header.Request) (found []byte, bad *web.Problem) {
 			entry = entry[len(protocolCredential):]
 			switch {
 			case len(entry) == 0:
-				return nil, credential.Invalid("the subprotocol " + protocolCredential + " contains no credential").Because(cluster.WhyMalformed)
+				return nil, credential.Invalid("the subprotocol " + protocolCredential + " contains no credential").Because(replica.WhyMalformed)
 			case found != nil && !bytes.Equal(found, entry):
 				return nil, web.TwoCredentials()
 			}

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/authapi/histogram"
+	"sluice/authapi/base/histogram"
 )
 
 // This file counts a node's requests by route and status, and how long they take.

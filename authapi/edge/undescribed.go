@@ -4,10 +4,10 @@ import (
 	"bytes"
 	"slices"
 
-	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
-	"sluice/authapi/warning"
+	"sluice/authapi/traffic/warning"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
 )
 
 // This file is about forward-auth checks that do not give Sluice a path that it can trust. No route's rule can apply to such a check.

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
 )
 
 // This file tells caches that a route's responses depend on the caller. Refusals need that too: some caches ignore no-store, and

@@ -8,8 +8,8 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
 )
 
 // WantsHTML reports whether a person has opened a route with [Route.Visited] in a browser.

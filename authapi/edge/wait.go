@@ -5,10 +5,10 @@ import (
 	"errors"
 	"time"
 
+	"sluice/authapi/base/queue"
 	"sluice/authapi/edge/conn"
-	"sluice/authapi/internal/queue"
-	"sluice/authapi/internal/waiting"
 	"sluice/authapi/policy"
+	"sluice/authapi/replica/waiting"
 	"sluice/raftfsm/state"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/apitest/authtest"
+	"sluice/authapi/apitest/limitstest"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/limiter"
@@ -142,7 +142,7 @@ func TestAdvance_ReturnsOnceIfTheServerStopsBeforeTheResponse(t *testing.T) {
 
 // wavering is a limiter at which every second Peek is refused.
 type wavering struct {
-	*authtest.Quotas
+	*limitstest.Quotas
 	peeks atomic.Int64
 }
 

@@ -13,7 +13,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/apitest/authtest"
+	"sluice/authapi/apitest/limitstest"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/limiter"
@@ -193,7 +193,7 @@ func TestBalance_ShutdownDuringAStream(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			done := make(chan struct{})
-			var l *authtest.Real
+			var l *limitstest.Real
 			e := apitest.StartGateway(t, streamUntil(done), func(c *authapi.Config, r *route.Route) {
 				l, r.IdleTimeout = apitest.UseLog(t, c), apitest.Timeout
 				priced := apitest.Balance("credits", policy.ByOrganization)

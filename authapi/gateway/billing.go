@@ -13,7 +13,7 @@ import (
 	"sluice/authapi/edge/conn"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/price"
-	"sluice/authapi/warning"
+	"sluice/authapi/traffic/warning"
 	"sluice/authapi/web"
 	"sluice/limiter"
 )

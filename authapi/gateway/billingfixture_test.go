@@ -20,14 +20,14 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/cluster"
+	"sluice/authapi/billing/usage"
 	"sluice/authapi/gateway"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
-	"sluice/authapi/requestlog"
-	"sluice/authapi/usage"
-	"sluice/authapi/usage/meter"
+	"sluice/authapi/replica"
+	"sluice/authapi/traffic/meter"
+	"sluice/authapi/traffic/requestlog"
 	"sluice/limiter"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
@@ -646,7 +646,7 @@ func (s *billingFixture) loseLeaderDuringHold(applied bool) state.Command {
 			return false, nil
 		}
 		proposals <- open
-		s.Cluster.SetUnavailable(cluster.ErrNoLeader)
+		s.Cluster.SetUnavailable(replica.ErrNoLeader)
 		return applied, state.ErrUnknown
 	})
 	s.wantStatus(verifies("hold", advance)(s, "POST", "/llm"), 403)

@@ -21,7 +21,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy/route"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestConnections_IdleOnesAreWatched has an upstream that spoils an idle connection. The gateway closes that connection, so

@@ -21,8 +21,8 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
-	"sluice/authapi/requestlog"
-	"sluice/limiter/longtest"
+	"sluice/authapi/traffic/requestlog"
+	"sluice/limiter/base/longtest"
 )
 
 // This file crosses each way in which an upstream ends a response with each framing, connection and way to write the request.

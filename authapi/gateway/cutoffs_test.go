@@ -13,11 +13,11 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/explain"
+	"sluice/authapi/operator/explain"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
-	"sluice/authapi/requestlog"
-	"sluice/limiter/longtest"
+	"sluice/authapi/traffic/requestlog"
+	"sluice/limiter/base/longtest"
 	"sluice/raftfsm/state"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
 )
 
 func TestDefaultCosts_HaveACauseAndARequest(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/edge"
 	"sluice/authapi/policy"
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
 	"sluice/authapi/web"
 	"sluice/limiter"
 )

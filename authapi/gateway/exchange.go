@@ -19,7 +19,7 @@ import (
 	"sluice/authapi/edge"
 	"sluice/authapi/edge/conn"
 	"sluice/authapi/gateway/chatusage"
-	"sluice/authapi/gateway/internal/readahead"
+	"sluice/authapi/gateway/readahead"
 	"sluice/authapi/policy/route"
 )
 

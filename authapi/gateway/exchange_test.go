@@ -18,7 +18,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy/route"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // within fails the test where a channel says nothing in time.

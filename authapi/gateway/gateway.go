@@ -62,20 +62,20 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"sluice/authapi/apiconfig"
-	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
 	"sluice/authapi/edge/browser"
-	"sluice/authapi/gateway/internal/readahead"
+	"sluice/authapi/gateway/readahead"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
-	"sluice/authapi/warning"
+	"sluice/authapi/replica"
+	"sluice/authapi/traffic/warning"
 )
 
 // Config is what New needs. A field is required unless its comment says otherwise.
 type Config struct {
 	Edge     *edge.Edge
 	Browsers *browser.Rules
-	Clock    cluster.Clock
+	Clock    replica.Clock
 	Logger   *slog.Logger
 
 	State    State
@@ -92,7 +92,7 @@ type Gateway struct {
 	cfg      Config
 	edge     *edge.Edge
 	browsers *browser.Rules
-	clock    cluster.Clock
+	clock    replica.Clock
 	log      *slog.Logger
 
 	proxies atomic.Pointer[[]*proxy] // of the routes in force, in their order

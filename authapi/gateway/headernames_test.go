@@ -9,8 +9,8 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
-	"sluice/authapi/edge/identity"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/web/identity"
 )
 
 // spellings are all ways to write a name that CGI makes one variable of: each character that a name may have in the place of the hyphens,

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"sluice/authapi/edge"
-	"sluice/authapi/warning"
+	"sluice/authapi/traffic/warning"
 	"sluice/authapi/web"
 )
 

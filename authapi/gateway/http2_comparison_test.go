@@ -18,8 +18,8 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
-	"sluice/authapi/requestlog"
-	"sluice/limiter/longtest"
+	"sluice/authapi/traffic/requestlog"
+	"sluice/limiter/base/longtest"
 )
 
 var mixedLoads = flag.Uint64("mixed-loads", 10, "number of seeds in TestHTTP2_DeliversWhatHTTP1Delivers_Long")

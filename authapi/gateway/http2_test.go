@@ -27,7 +27,7 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // site is a gateway with HTTP/2. Its upstream responds by the last segment of the path.

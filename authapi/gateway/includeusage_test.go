@@ -15,7 +15,7 @@ import (
 	"sluice/authapi/gateway/chatusage"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
 )
 
 const (

@@ -11,9 +11,9 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"sluice/authapi/edge"
-	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
 )
 
 // outgoing is the part of a request that is the same for all upstreams, with the buffers that sending it needs. It is valid

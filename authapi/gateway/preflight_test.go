@@ -13,7 +13,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy/route"
-	"sluice/authapi/warning"
+	"sluice/authapi/traffic/warning"
 )
 
 var preflightHeaders = []string{"Origin", "https://page.example", "Access-Control-Request-Method", "GET"}

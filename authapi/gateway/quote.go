@@ -6,7 +6,7 @@ import (
 	"sluice/authapi/edge"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/price"
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
 )
 
 // Quote returns what a made-up request to path would pay under the policy with this stored name. respond returns the upstream's whole

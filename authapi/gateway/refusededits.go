@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"sluice/authapi/edge"
-	"sluice/authapi/warning"
+	"sluice/authapi/traffic/warning"
 )
 
 // This file tells the operators if an upstream refuses the stream_options that include_usage adds. The cure makes streams cheaper, and any

@@ -11,7 +11,7 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
-	"sluice/authapi/warning"
+	"sluice/authapi/traffic/warning"
 )
 
 func TestRefusedEdits_OneSuccessClearsAnUpstreamForGood(t *testing.T) {

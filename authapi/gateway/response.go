@@ -8,8 +8,8 @@ import (
 	"net/http"
 	"strconv"
 
-	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
 )
 
 // The errors do not quote the response, because they are logged.

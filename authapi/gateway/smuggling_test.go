@@ -18,7 +18,7 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/policy/route"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // statuses sends bytes and lists the statuses of all responses until the connection ends, "-" for none.

@@ -12,11 +12,11 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/explain"
+	"sluice/authapi/operator/explain"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
-	"sluice/authapi/requestlog"
-	"sluice/limiter/longtest"
+	"sluice/authapi/traffic/requestlog"
+	"sluice/limiter/base/longtest"
 )
 
 const (

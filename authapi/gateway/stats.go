@@ -3,8 +3,8 @@ package gateway
 import (
 	"slices"
 
-	"sluice/authapi/histogram"
-	"sluice/authapi/internal/queue"
+	"sluice/authapi/base/histogram"
+	"sluice/authapi/base/queue"
 )
 
 // UpstreamCount holds the counters of one upstream of a route.

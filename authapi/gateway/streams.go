@@ -8,10 +8,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
 	"sluice/authapi/edge/conn"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/replica"
 	"sluice/raftfsm/state"
 )
 
@@ -78,7 +78,7 @@ func (g *Gateway) followEvents(c *edge.Call, x *exchange, out *outgoing) {
 type streams struct {
 	edge  *edge.Edge
 	state State
-	clock cluster.Clock
+	clock replica.Clock
 
 	stopping atomic.Bool // subscriptions end if their request is older than the stop
 	closed   atomic.Bool // all subscriptions end

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/authapi/base/histogram"
 	"sluice/authapi/edge"
-	"sluice/authapi/histogram"
 	"sluice/authapi/policy/route"
 )
 

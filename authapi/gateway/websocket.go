@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"sluice/authapi/edge"
-	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
-	"sluice/authapi/warning"
+	"sluice/authapi/traffic/warning"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
 	"sluice/raftfsm/state"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"sluice/authapi/edge"
-	"sluice/authapi/gateway/internal/readahead"
+	"sluice/authapi/gateway/readahead"
 	"sluice/authapi/policy/param"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"

@@ -14,7 +14,7 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/raftfsm/state"
 )
 

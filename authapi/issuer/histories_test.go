@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 var histories = flag.Int("histories", 40, "how many histories TestHistories_Long runs")

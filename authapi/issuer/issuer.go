@@ -30,7 +30,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/authapi/warning"
+	"sluice/authapi/traffic/warning"
 )
 
 var (

@@ -24,7 +24,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 
 	"sluice/authapi/apitest/authtest/issuertest"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 type m = issuertest.M

@@ -16,7 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/authapi/textfile"
+	"sluice/raftfsm/base/textfile"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
-	"sluice/authapi/textfile"
+	"sluice/raftfsm/base/textfile"
 )
 
 // This file reads public keys and certificates in PEM (RFC 7468). Package pem does not fit: it skips a damaged block without an error,

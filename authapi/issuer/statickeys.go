@@ -12,8 +12,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"sluice/authapi/textfile"
 	"sluice/authapi/web"
+	"sluice/raftfsm/base/textfile"
 )
 
 // This file reads a key set that is written into the settings. People paste the wrong half of a key pair, so no error quotes the text.

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"sluice/limiter/durable"
+	"sluice/limiter/base/durable"
 )
 
 // This file keeps the latest key set of each issuer, across changes of the settings and across restarts.

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"sync/atomic"
 
-	"sluice/authapi/warning"
+	"sluice/authapi/traffic/warning"
 	"sluice/authapi/web"
 )
 

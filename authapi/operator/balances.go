@@ -3,7 +3,7 @@ package operator
 import (
 	"context"
 
-	"sluice/authapi/prepaid"
+	"sluice/authapi/billing/prepaid"
 	"sluice/authapi/web"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"

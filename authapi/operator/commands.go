@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"sluice/authapi/account"
-	"sluice/authapi/account/password"
-	"sluice/authapi/cluster"
-	"sluice/authapi/organization"
+	"sluice/authapi/account/organization"
+	"sluice/authapi/password"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -93,8 +93,8 @@ type RotatedKey struct {
 // event makes an audit event with an operator as its actor; detail is pairs of name and value.
 func (o Operator) event(now time.Time, name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent {
 	e := state.AuditEvent{
-		ID: web.NewID(web.IDEvent, now), OrganizationID: organizationID, Event: name, ActorType: cluster.KindOperator, ActorID: o.Name, SubjectType: subjectType, SubjectID: subjectID,
-		IP: o.Address, UserAgent: web.Printable(o.UserAgent), Result: cluster.ResultSuccess, At: now.UnixMilli(),
+		ID: web.NewID(web.IDEvent, now), OrganizationID: organizationID, Event: name, ActorType: replica.KindOperator, ActorID: o.Name, SubjectType: subjectType, SubjectID: subjectID,
+		IP: o.Address, UserAgent: web.Printable(o.UserAgent), Result: replica.ResultSuccess, At: now.UnixMilli(),
 	}
 	for i := 0; i+1 < len(detail); i += 2 {
 		e.Detail = append(e.Detail, state.Pair{Name: detail[i], Value: detail[i+1]})
@@ -219,9 +219,9 @@ func (s *Service) ResetPassword(ctx context.Context, by Operator, name string, c
 	}
 	stays, err := s.accounts.ChangePassword(ctx, account.PasswordChange{User: user, Cleanup: cleanup, Event: event, Set: state.SetPassword{
 		UserID: user.ID, OldHash: user.PasswordHash, NewHash: password.OneTimeHash(hash, until), At: now.UnixMilli(),
-		Audit: cluster.InOrder(
-			event("user.password_changed", user.PersonalOrg, cluster.KindUser, user.ID, "one_time", "true"),
-			event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", account.EndPasswordChanged),
+		Audit: replica.InOrder(
+			event("user.password_changed", user.PersonalOrg, replica.KindUser, user.ID, "one_time", "true"),
+			event("session.ended", user.PersonalOrg, replica.KindUser, user.ID, "reason", account.EndPasswordChanged),
 		),
 	}})
 	if err != nil {
@@ -253,7 +253,7 @@ func (s *Service) removeFactor(ctx context.Context, by Operator, userID string) 
 	now := s.clock()
 	_, err = s.cluster.Propose(ctx, state.SetSecondFactor{
 		UserID: user.ID, OldFactorAt: user.FactorAt, At: now.UnixMilli(),
-		Audit: []state.AuditEvent{by.event(now, account.EventFactorRemoved, user.PersonalOrg, cluster.KindUser, user.ID)},
+		Audit: []state.AuditEvent{by.event(now, account.EventFactorRemoved, user.PersonalOrg, replica.KindUser, user.ID)},
 	})
 	return err
 }
@@ -289,7 +289,7 @@ func (s *Service) SetPlan(ctx context.Context, by Operator, organizationID, plan
 	now := s.clock()
 	_, err = s.cluster.Propose(ctx, state.SetPlan{
 		OrganizationID: org.ID, Plan: set.StoredPlan(plan), At: now.UnixMilli(),
-		Audit: []state.AuditEvent{by.event(now, "organization.plan_changed", org.ID, cluster.KindOrganization, org.ID, "from", set.PlanName(org.Plan), "plan", plan)},
+		Audit: []state.AuditEvent{by.event(now, "organization.plan_changed", org.ID, replica.KindOrganization, org.ID, "from", set.PlanName(org.Plan), "plan", plan)},
 	})
 	if err != nil {
 		return PlanChange{}, operatorError(err)
@@ -323,9 +323,9 @@ func (s *Service) PutSettings(ctx context.Context, by Operator, settings state.S
 	detail = append(detail, "sha256", hex.EncodeToString(digest[:]), "changes", changes, "node", s.cfg.NodeID)
 	_, err := s.cluster.Propose(ctx, state.PutSettings{
 		Settings: settings,
-		Audit:    []state.AuditEvent{by.event(now, name, "", cluster.KindSettings, strconv.FormatUint(settings.Version, 10), detail...)},
+		Audit:    []state.AuditEvent{by.event(now, name, "", replica.KindSettings, strconv.FormatUint(settings.Version, 10), detail...)},
 	})
-	if cluster.RefusedWith(err, state.CodeConflict) {
+	if replica.RefusedWith(err, state.CodeConflict) {
 		return err
 	}
 	if err != nil {
@@ -353,7 +353,7 @@ func (s *Service) RotateSigningKey(ctx context.Context, by Operator) (RotatedKey
 }
 
 // AuditPage is one page of the audit log.
-type AuditPage = Page[cluster.AuditEntry]
+type AuditPage = Page[replica.AuditEntry]
 
 // AuditLog lists audit events, newest first. query takes the filters of the public endpoint. Without organization_id it lists
 // all events, including those that belong to no organization.
@@ -374,9 +374,9 @@ func (s *Service) AuditLog(query func(name string) string) (AuditPage, error) {
 	if err != nil {
 		return AuditPage{}, err
 	}
-	page := AuditPage{Data: make([]cluster.AuditEntry, 0, len(events)), NextCursor: cursors.Cursor(next)}
+	page := AuditPage{Data: make([]replica.AuditEntry, 0, len(events)), NextCursor: cursors.Cursor(next)}
 	for i := range events {
-		page.Data = append(page.Data, cluster.NewAuditEntry(&events[i]))
+		page.Data = append(page.Data, replica.NewAuditEntry(&events[i]))
 	}
 	return page, nil
 }

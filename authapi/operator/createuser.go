@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"sluice/authapi/account"
-	"sluice/authapi/account/password"
-	"sluice/authapi/cluster"
+	"sluice/authapi/password"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -59,9 +59,9 @@ func (s *Service) CreateUser(ctx context.Context, by Operator, username, email s
 		User:         user,
 		Take:         take,
 		Organization: state.Organization{ID: org, Name: username, Personal: true, CreatedAt: at, CreatedBy: user.ID},
-		Audit: cluster.InOrder(
-			by.event(now, "user.registered", org, cluster.KindUser, user.ID),
-			by.event(now, "organization.created", org, cluster.KindOrganization, org),
+		Audit: replica.InOrder(
+			by.event(now, "user.registered", org, replica.KindUser, user.ID),
+			by.event(now, "organization.created", org, replica.KindOrganization, org),
 		),
 	})
 	if err != nil {

@@ -8,10 +8,10 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/billing/owner"
+	"sluice/authapi/billing/prepaid"
 	"sluice/authapi/operator"
-	"sluice/authapi/owner"
 	"sluice/authapi/policy"
-	"sluice/authapi/prepaid"
 	"sluice/limiter"
 )
 

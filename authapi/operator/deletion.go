@@ -9,8 +9,8 @@ import (
 	"sync"
 
 	"sluice/authapi/account"
-	"sluice/authapi/cluster"
-	"sluice/authapi/organization"
+	"sluice/authapi/account/organization"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -40,7 +40,7 @@ func checkDeletable(org Organization) error {
 
 func (r repair) deletion(id string, detail ...string) state.Command {
 	return state.DeleteOrg{
-		OrganizationID: id, Actor: asOperator, At: r.now(), Audit: r.audit("organization.deleted", id, cluster.KindOrganization, id, detail...),
+		OrganizationID: id, Actor: asOperator, At: r.now(), Audit: r.audit("organization.deleted", id, replica.KindOrganization, id, detail...),
 	}
 }
 
@@ -118,7 +118,7 @@ func (r repair) endsWith(user *state.User, m state.Membership) (bool, error) {
 		return false, nil
 	}
 	others, err := account.HasOthers(r.state, m)
-	if cluster.RefusedWith(err, state.CodeLastOwner) {
+	if replica.RefusedWith(err, state.CodeLastOwner) {
 		return false, web.NewProblem(http.StatusConflict, state.CodeLastOwner, fmt.Sprintf("the other members of %s would have no active owner: "+
 			"run `sluice org transfer %[1]s USER` or `sluice org delete %[1]s` first", m.OrganizationID))
 	}
@@ -150,14 +150,14 @@ func (r repair) leftovers(user *state.User) (commands []state.Command, live []st
 
 func (r repair) endAccount(ctx context.Context, user *state.User) error {
 	org := user.PersonalOrg
-	deleted := r.audit("user.deleted", org, cluster.KindUser, user.ID)
+	deleted := r.audit("user.deleted", org, replica.KindUser, user.ID)
 	if user.DeletedAt != 0 {
 		return r.propose(ctx, state.DeleteOrg{OrganizationID: org, Actor: asOperator, Audit: deleted})
 	}
 	events := slices.Concat(deleted,
-		r.audit("session.ended", org, cluster.KindUser, user.ID, "reason", account.EndAccountDeleted),
-		r.audit("organization.deleted", org, cluster.KindOrganization, org, "reason", account.EndAccountDeleted))
-	return r.propose(ctx, state.DeleteUser{UserID: user.ID, Operator: true, At: r.now(), Audit: cluster.InOrder(events...)})
+		r.audit("session.ended", org, replica.KindUser, user.ID, "reason", account.EndAccountDeleted),
+		r.audit("organization.deleted", org, replica.KindOrganization, org, "reason", account.EndAccountDeleted))
+	return r.propose(ctx, state.DeleteUser{UserID: user.ID, Operator: true, At: r.now(), Audit: replica.InOrder(events...)})
 }
 
 // deletesAtOnce is how many commands of a deletion wait for the log at the same time.

@@ -9,10 +9,10 @@ import (
 	"net/http"
 	"time"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -72,12 +72,12 @@ func (s *Service) RevokeToken(ctx context.Context, by Operator, r TokenRevocatio
 		}
 		d.Issuer, d.TokenID = p.Foreign.Issuer, p.Foreign.ID
 	}
-	event, kind := "token.denied", cluster.KindForeignToken
+	event, kind := "token.denied", replica.KindForeignToken
 	if r.Undo {
 		event = "token.allowed"
 	}
 	if d.Subject != "" {
-		kind = cluster.KindForeignUser
+		kind = replica.KindForeignUser
 	}
 	cmd := state.DenyToken{Denial: d, Lift: r.Undo, Audit: []state.AuditEvent{
 		by.event(now, event, "", kind, d.Subject+d.TokenID, noted(r.Note, "issuer", d.Issuer)...),
@@ -88,7 +88,7 @@ func (s *Service) RevokeToken(ctx context.Context, by Operator, r TokenRevocatio
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
 	result, err := s.cluster.Propose(ctx, cmd)
-	if cluster.RefusedWith(err, state.CodeNotFound) {
+	if replica.RefusedWith(err, state.CodeNotFound) {
 		err = web.NewProblem(http.StatusNotFound, "not_found", "there is no such revocation; `sluice token revoked` lists them")
 	}
 	if err != nil {

@@ -5,7 +5,7 @@ import (
 	"strconv"
 
 	"sluice/authapi/account"
-	"sluice/authapi/cluster"
+	"sluice/authapi/replica"
 	"sluice/raftfsm/state"
 )
 
@@ -54,7 +54,7 @@ func (r repair) setUserDisabled(ctx context.Context, name string, disabled bool,
 	if keepSellerKeys != nil {
 		detail = []string{"keep_seller_keys", strconv.FormatBool(*keepSellerKeys)}
 	}
-	cmd.Audit = r.audit(event, user.PersonalOrg, cluster.KindUser, user.ID, detail...)
+	cmd.Audit = r.audit(event, user.PersonalOrg, replica.KindUser, user.ID, detail...)
 	ctx, cancel := r.operatorContext(ctx)
 	defer cancel()
 	if _, err := r.cluster.Propose(ctx, cmd); err != nil {

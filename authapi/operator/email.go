@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"sluice/authapi/account"
-	"sluice/authapi/cluster"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -25,7 +25,7 @@ func (s *Service) SetEmail(ctx context.Context, by Operator, name, address strin
 	}
 	err = r.propose(ctx, state.SetEmail{
 		UserID: user.ID, OldEmail: user.Email, NewEmail: email, Take: take,
-		Audit: r.audit(account.EventEmailChanged, user.PersonalOrg, cluster.KindUser, user.ID),
+		Audit: r.audit(account.EventEmailChanged, user.PersonalOrg, replica.KindUser, user.ID),
 	})
 	if err != nil {
 		return User{}, err
@@ -53,9 +53,9 @@ func (s *Service) SetVerifiedEmail(ctx context.Context, by Operator, name, addre
 		cmd.TakeFrom, cmd.Taken = take.From, take.Audit
 	}
 	if user.Email != email {
-		cmd.Audit = r.audit(account.EventEmailChanged, user.PersonalOrg, cluster.KindUser, user.ID)
+		cmd.Audit = r.audit(account.EventEmailChanged, user.PersonalOrg, replica.KindUser, user.ID)
 	}
-	cmd.Audit = cluster.InOrder(append(cmd.Audit, r.audit(account.EventEmailVerified, user.PersonalOrg, cluster.KindUser, user.ID, "by", "operator")...)...)
+	cmd.Audit = replica.InOrder(append(cmd.Audit, r.audit(account.EventEmailVerified, user.PersonalOrg, replica.KindUser, user.ID, "by", "operator")...)...)
 	if err := r.propose(ctx, cmd); err != nil {
 		return User{}, err
 	}

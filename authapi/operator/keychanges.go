@@ -6,9 +6,9 @@ import (
 	"strconv"
 	"strings"
 
-	"sluice/authapi/cluster"
+	"sluice/authapi/account/organization"
 	"sluice/authapi/credential"
-	"sluice/authapi/organization"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -55,7 +55,7 @@ func (s *Service) CreateKey(ctx context.Context, by Operator, req KeyRequest) (K
 	secret, hash, prefix := s.credentials.NewKey(key.Environment)
 	key.Hash, key.Prefix = hash[:], prefix
 	err = s.proposeForKey(ctx, req.Note, errNoSuchOrganization(), state.CreateKey{Key: key, Actor: asOperator, Audit: []state.AuditEvent{
-		by.event(now, "api_key.created", key.OrganizationID, cluster.KindKey, key.ID, noted(req.Note, organization.CreatedDetail(&key)...)...),
+		by.event(now, "api_key.created", key.OrganizationID, replica.KindKey, key.ID, noted(req.Note, organization.CreatedDetail(&key)...)...),
 	}})
 	if err != nil {
 		return Key{}, err
@@ -89,8 +89,8 @@ func (s *Service) withOrganization(ctx context.Context, by Operator, id string) 
 		return ctx, err
 	}
 	now := s.clock()
-	return cluster.After(ctx, state.CreateDefaultOrg{At: now.UnixMilli(), Audit: []state.AuditEvent{
-		by.event(now, "organization.created", id, cluster.KindOrganization, id, "name", state.DefaultOrgName),
+	return replica.After(ctx, state.CreateDefaultOrg{At: now.UnixMilli(), Audit: []state.AuditEvent{
+		by.event(now, "organization.created", id, replica.KindOrganization, id, "name", state.DefaultOrgName),
 	}}), nil
 }
 
@@ -106,7 +106,7 @@ func (s *Service) SetKeyEnabled(ctx context.Context, by Operator, name string, e
 	descendants := organization.ReadDescendants(s.state, key, s.clock())
 	detail := noted(note, "changed", "enabled", "enabled", strconv.FormatBool(enabled))
 	err = s.proposeForKey(ctx, note, errNoSuchKey(), state.UpdateKey{KeyID: key.ID, Actor: asOperator, Enabled: &enabled, Audit: []state.AuditEvent{
-		by.event(s.clock(), "api_key.updated", key.OrganizationID, cluster.KindKey, key.ID, detail...),
+		by.event(s.clock(), "api_key.updated", key.OrganizationID, replica.KindKey, key.ID, detail...),
 	}})
 	if err != nil {
 		return Key{}, err
@@ -134,7 +134,7 @@ func (s *Service) RotateKey(ctx context.Context, by Operator, name string, grace
 	detail := noted(note, "grace_period_seconds", strconv.FormatInt(graceSeconds, 10))
 	err = s.proposeForKey(ctx, note, errNoSuchKey(), state.RotateKey{
 		KeyID: key.ID, Actor: asOperator, OldHash: key.Hash, NewHash: hash[:], NewPrefix: prefix, At: now.UnixMilli(), PreviousUntil: until,
-		Audit: []state.AuditEvent{by.event(now, "api_key.rotated", key.OrganizationID, cluster.KindKey, key.ID, detail...)},
+		Audit: []state.AuditEvent{by.event(now, "api_key.rotated", key.OrganizationID, replica.KindKey, key.ID, detail...)},
 	})
 	if err != nil {
 		return Key{}, err
@@ -150,7 +150,7 @@ func (s *Service) proposeForKey(ctx context.Context, note string, gone error, cm
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
 	switch _, err := s.cluster.Propose(ctx, cmd); {
-	case cluster.RefusedWith(err, state.CodeNotFound), cluster.RefusedWith(err, state.CodeForbidden):
+	case replica.RefusedWith(err, state.CodeNotFound), replica.RefusedWith(err, state.CodeForbidden):
 		return gone
 	case err != nil:
 		return operatorError(err)

@@ -5,8 +5,8 @@ import (
 	"context"
 	"strconv"
 
-	"sluice/authapi/cluster"
-	"sluice/authapi/organization"
+	"sluice/authapi/account/organization"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/limiter/calendar"
 	"sluice/raftfsm/state"
@@ -35,7 +35,7 @@ func (s *Service) SetKeyLimit(ctx context.Context, by Operator, name string, lim
 		detail = append(detail, "window", calendar.Window(limit.RateWindow()).String())
 	}
 	_, err = s.cluster.Propose(ctx, state.SetKeyLimit{KeyID: key.ID, RateLimit: limit.Limit, RateWindow: limit.RateWindow(), Audit: []state.AuditEvent{
-		by.event(s.clock(), "api_key.updated", key.OrganizationID, cluster.KindKey, key.ID, detail...),
+		by.event(s.clock(), "api_key.updated", key.OrganizationID, replica.KindKey, key.ID, detail...),
 	}})
 	if err != nil {
 		return Key{}, operatorError(err)

@@ -3,8 +3,8 @@ package operator
 import (
 	"context"
 
-	"sluice/authapi/cluster"
-	"sluice/authapi/organization"
+	"sluice/authapi/account/organization"
+	"sluice/authapi/replica"
 	"sluice/raftfsm/state"
 )
 
@@ -55,7 +55,7 @@ func (s *Service) restorePage(ctx context.Context, by Operator, keys []state.API
 			return 0, err
 		}
 		cmds = append(cmds, state.UpdateKey{KeyID: k.ID, Actor: asOperator, Enabled: new(true), Audit: []state.AuditEvent{
-			by.event(now, "api_key.updated", k.OrganizationID, cluster.KindKey, k.ID,
+			by.event(now, "api_key.updated", k.OrganizationID, replica.KindKey, k.ID,
 				"changed", "enabled", "enabled", "true", "restored_from", k.DisabledBy),
 		}})
 	}

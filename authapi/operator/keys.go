@@ -10,8 +10,8 @@ import (
 	"strings"
 	"sync"
 
-	"sluice/authapi/cluster"
-	"sluice/authapi/organization"
+	"sluice/authapi/account/organization"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -176,7 +176,7 @@ func (s *Service) RevokeKey(ctx context.Context, by Operator, name, note string)
 	if err != nil {
 		return Key{}, operatorError(err)
 	}
-	revocable, deleted, err := cluster.Revocable(s.state, key)
+	revocable, deleted, err := replica.Revocable(s.state, key)
 	if err != nil {
 		return Key{}, err
 	}
@@ -212,7 +212,7 @@ func (s *Service) revokeForOperator(ctx context.Context, by Operator, key *state
 	defer cancel()
 	now := s.clock()
 	revoke := state.RevokeKey{KeyID: key.ID, Actor: state.Actor{Operator: true}, At: now.UnixMilli(), Audit: []state.AuditEvent{
-		by.event(now, "api_key.revoked", key.OrganizationID, cluster.KindKey, key.ID, noted(note, "name", key.Name)...),
+		by.event(now, "api_key.revoked", key.OrganizationID, replica.KindKey, key.ID, noted(note, "name", key.Name)...),
 	}}
 	var cmd state.Command
 	switch {
@@ -224,7 +224,7 @@ func (s *Service) revokeForOperator(ctx context.Context, by Operator, key *state
 		cmd = state.RevokeKeyAndSuspend(revoke)
 	}
 	_, err := s.cluster.Propose(ctx, cmd)
-	if cluster.RefusedWith(err, state.CodeForbidden) {
+	if replica.RefusedWith(err, state.CodeForbidden) {
 		return s.revokeByHash(ctx, key, revoke)
 	}
 	return err
@@ -235,7 +235,7 @@ func (s *Service) revokeForOperator(ctx context.Context, by Operator, key *state
 func (s *Service) revokeByHash(ctx context.Context, key *state.APIKey, revoke state.RevokeKey) error {
 	for range 2 {
 		_, refusal := s.cluster.Propose(ctx, withoutActor(key, revoke))
-		if !cluster.RefusedWith(refusal, state.CodeNotFound) && !cluster.RefusedWith(refusal, state.CodeConflict) {
+		if !replica.RefusedWith(refusal, state.CodeNotFound) && !replica.RefusedWith(refusal, state.CodeConflict) {
 			return refusal
 		}
 		var err error
@@ -307,7 +307,7 @@ func (s *Service) RevokeKeys(ctx context.Context, by Operator, organizationID, n
 					done.Revoked++
 					first = state.Sooner(first, times[i])
 					done.UndoSince = exactTimeOrEmpty(first)
-				} else if !cluster.RefusedWith(err, state.CodeNotFound) { // it ended meanwhile
+				} else if !replica.RefusedWith(err, state.CodeNotFound) { // it ended meanwhile
 					return done, operatorError(err)
 				}
 			}

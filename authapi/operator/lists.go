@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"sluice/authapi/account"
-	"sluice/authapi/cluster"
-	"sluice/authapi/organization"
-	"sluice/authapi/owner"
+	"sluice/authapi/account/organization"
+	"sluice/authapi/billing/owner"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -171,7 +171,7 @@ func (s *Service) EndSession(ctx context.Context, by Operator, id, note string) 
 	now := s.clock()
 	_, err = s.cluster.Propose(ctx, state.EndSession{
 		SessionID: id, UserID: session.UserID, At: now.UnixMilli(), Reason: account.EndRevoked,
-		Audit: []state.AuditEvent{by.event(now, "session.ended", user.PersonalOrg, cluster.KindSession, id, noted(note, "reason", account.EndRevoked)...)},
+		Audit: []state.AuditEvent{by.event(now, "session.ended", user.PersonalOrg, replica.KindSession, id, noted(note, "reason", account.EndRevoked)...)},
 	})
 	if err != nil {
 		return operatorError(err)

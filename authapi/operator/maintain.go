@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -137,7 +137,7 @@ func (s *Service) initCluster(ctx context.Context) error {
 		return err
 	}
 	_, err = s.cluster.Propose(ctx, state.InitCluster{Secrets: secrets, SigningKey: key})
-	if cluster.RefusedWith(err, state.CodeConflict) {
+	if replica.RefusedWith(err, state.CodeConflict) {
 		return nil // another leader was first
 	}
 	return err
@@ -193,16 +193,16 @@ func (s *Service) rotateSigningKey(ctx context.Context, asked *Operator) (*state
 	if err != nil {
 		return nil, err
 	}
-	event := Operator{}.event(now, "signing_key.rotated", "", cluster.KindSigningKey, key.ID, "algorithm", key.Algorithm)
-	event.ActorType = cluster.KindSystem
+	event := Operator{}.event(now, "signing_key.rotated", "", replica.KindSigningKey, key.ID, "algorithm", key.Algorithm)
+	event.ActorType = replica.KindSystem
 	if asked != nil {
-		event = asked.event(now, "signing_key.rotated", "", cluster.KindSigningKey, key.ID, "algorithm", key.Algorithm)
+		event = asked.event(now, "signing_key.rotated", "", replica.KindSigningKey, key.ID, "algorithm", key.Algorithm)
 	}
 	_, err = s.cluster.Propose(ctx, state.PutSigningKey{
 		Key: key, PreviousID: newest.ID, PreviousVerifiesTo: signsFrom.Add(s.cfg.Auth.TokenTTL + keyMargin).UnixMilli(),
 		Audit: []state.AuditEvent{event},
 	})
-	if cluster.RefusedWith(err, state.CodeConflict) && asked == nil {
+	if replica.RefusedWith(err, state.CodeConflict) && asked == nil {
 		return nil, nil // another leader was first
 	}
 	if err != nil {

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"net/http"
 
-	"sluice/authapi/cluster"
-	"sluice/authapi/organization"
+	"sluice/authapi/account/organization"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -49,7 +49,7 @@ func (s *Service) ListMembers(organizationID string, query func(name string) str
 		func(m *state.Membership) (Member, error) { return showMember(s.state, m) })
 }
 
-func showMember(from cluster.State, m *state.Membership) (Member, error) {
+func showMember(from replica.State, m *state.Membership) (Member, error) {
 	out := Member{UserID: m.UserID, Role: m.Role, CreatedAt: web.FormatTime(m.CreatedAt)}
 	user, err := from.User(m.UserID)
 	if user != nil {

@@ -30,20 +30,20 @@ import (
 	"time"
 
 	"sluice/authapi/account"
-	"sluice/authapi/account/password"
+	"sluice/authapi/account/organization"
 	"sluice/authapi/apiconfig"
-	"sluice/authapi/cluster"
+	"sluice/authapi/billing/owner"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge/conn"
-	"sluice/authapi/organization"
-	"sluice/authapi/owner"
+	"sluice/authapi/password"
 	"sluice/authapi/policy"
+	"sluice/authapi/replica"
 )
 
 // Config is what New needs. A field is required unless its comment says otherwise.
 type Config struct {
-	State       cluster.State
-	Cluster     *cluster.Client
+	State       replica.State
+	Cluster     *replica.Client
 	Limits      policy.Limits
 	Settings    policy.InForce
 	Sealer      credential.Sealer
@@ -53,7 +53,7 @@ type Config struct {
 	Owners      *owner.Service
 	Acceptor    *conn.Acceptor
 	KeyUsage    organization.KeyUsage
-	Clock       cluster.Clock
+	Clock       replica.Clock
 
 	NodeID         string
 	ClockConfirmed func() bool                 // until it is true, nothing is removed for its age
@@ -69,8 +69,8 @@ type Config struct {
 // Service carries out the operators' commands and the leader's upkeep. It is safe for concurrent use.
 type Service struct {
 	cfg         Config
-	state       cluster.State
-	cluster     *cluster.Client
+	state       replica.State
+	cluster     *replica.Client
 	limits      policy.Limits
 	settings    policy.InForce
 	sealer      credential.Sealer
@@ -78,7 +78,7 @@ type Service struct {
 	passwords   *password.Hasher
 	accounts    *account.Service
 	acceptor    *conn.Acceptor
-	clock       cluster.Clock
+	clock       replica.Clock
 
 	upkeep    upkeep
 	resealing resealing

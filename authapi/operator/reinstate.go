@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"sluice/authapi/cluster"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -145,7 +145,7 @@ func (r repair) undoRun(ctx context.Context, organizationID string, run revocati
 		for i := range indexes {
 			indexes[i] = i
 		}
-		cluster.Concurrently(indexes, func(i int) {
+		replica.Concurrently(indexes, func(i int) {
 			results[i], failures[i] = r.reinstate(ctx, organizationID, state.ReinstateKeys{KeyIDs: parts[i], OnlyAllKeys: true, Run: run.stored()})
 		})
 		if err := cmp.Or(failures...); err != nil {
@@ -166,7 +166,7 @@ func (r repair) reinstate(ctx context.Context, organizationID string, cmd state.
 	for ids := cmd.KeyIDs; len(rows) < len(ids); {
 		cmd.KeyIDs, cmd.Audit = ids[len(rows):], nil
 		for _, id := range cmd.KeyIDs {
-			cmd.Audit = append(cmd.Audit, r.audit("api_key.reinstated", organizationID, cluster.KindKey, id)...)
+			cmd.Audit = append(cmd.Audit, r.audit("api_key.reinstated", organizationID, replica.KindKey, id)...)
 		}
 		result, err := r.cluster.Propose(ctx, cmd)
 		if err != nil {

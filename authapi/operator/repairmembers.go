@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"strings"
 
-	"sluice/authapi/cluster"
-	"sluice/authapi/organization"
+	"sluice/authapi/account/organization"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -70,7 +70,7 @@ func (s *Service) AddMember(ctx context.Context, by Operator, organizationID, na
 	}
 	m := state.Membership{OrganizationID: organizationID, UserID: user.ID, Role: role, CreatedAt: r.now()}
 	err = r.propose(ctx, state.AddMember{
-		Membership: m, Actor: asOperator, Audit: r.audit("member.added", organizationID, cluster.KindUser, user.ID, "role", role),
+		Membership: m, Actor: asOperator, Audit: r.audit("member.added", organizationID, replica.KindUser, user.ID, "role", role),
 	})
 	if err != nil {
 		return Member{}, err
@@ -90,7 +90,7 @@ func (s *Service) SetRole(ctx context.Context, by Operator, organizationID, name
 	}
 	err = r.propose(ctx, state.UpdateMember{
 		OrganizationID: organizationID, UserID: m.UserID, Role: role, Actor: asOperator, At: r.now(),
-		Audit: r.audit("member.updated", organizationID, cluster.KindUser, m.UserID, "from", m.Role, "role", role),
+		Audit: r.audit("member.updated", organizationID, replica.KindUser, m.UserID, "from", m.Role, "role", role),
 	})
 	if err != nil {
 		return Member{}, err
@@ -112,7 +112,7 @@ func (s *Service) RemoveMember(ctx context.Context, by Operator, organizationID,
 func (r repair) removal(m *state.Membership, detail ...string) state.Command {
 	return state.RemoveMember{
 		OrganizationID: m.OrganizationID, UserID: m.UserID, Actor: asOperator, At: r.now(),
-		Audit: r.audit("member.removed", m.OrganizationID, cluster.KindUser, m.UserID, append([]string{"role", m.Role}, detail...)...),
+		Audit: r.audit("member.removed", m.OrganizationID, replica.KindUser, m.UserID, append([]string{"role", m.Role}, detail...)...),
 	}
 }
 
@@ -129,7 +129,7 @@ func (s *Service) TransferOrganization(ctx context.Context, by Operator, id, nam
 	}
 	err = r.propose(ctx, state.TransferOrg{
 		OrganizationID: id, ToUserID: user.ID, Actor: asOperator, At: r.now(),
-		Audit: r.audit("organization.transferred", id, cluster.KindOrganization, id, "from", strings.Join(previous, " "), "to", user.ID),
+		Audit: r.audit("organization.transferred", id, replica.KindOrganization, id, "from", strings.Join(previous, " "), "to", user.ID),
 	})
 	if err != nil {
 		return Organization{}, err

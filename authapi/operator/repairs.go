@@ -4,8 +4,8 @@ import (
 	"context"
 	"net/http"
 
-	"sluice/authapi/cluster"
-	"sluice/authapi/organization"
+	"sluice/authapi/account/organization"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -55,7 +55,7 @@ func (s *Service) CreateOrganization(ctx context.Context, by Operator, name, not
 	}
 	org := state.Organization{ID: web.NewID(web.IDOrganization, r.clock()), Name: name, CreatedAt: r.now()}
 	err = r.propose(ctx, state.CreateOrg{
-		Organization: org, Actor: &asOperator, Audit: r.audit("organization.created", org.ID, cluster.KindOrganization, org.ID, "name", name),
+		Organization: org, Actor: &asOperator, Audit: r.audit("organization.created", org.ID, replica.KindOrganization, org.ID, "name", name),
 	})
 	if err != nil {
 		return Organization{}, err
@@ -91,7 +91,7 @@ func (s *Service) RenameOrganization(ctx context.Context, by Operator, id, name,
 	org.Name = name
 	return org, r.propose(ctx, state.UpdateOrg{
 		OrganizationID: id, Actor: asOperator, Name: &name, At: r.now(),
-		Audit: r.audit("organization.updated", id, cluster.KindOrganization, id, "name", name),
+		Audit: r.audit("organization.updated", id, replica.KindOrganization, id, "name", name),
 	})
 }
 
@@ -133,7 +133,7 @@ func (s *Service) UpdateKeyIf(ctx context.Context, by Operator, name, tag string
 	}
 	descendants := organization.ReadDescendants(r.state, key, r.clock())
 	cmd.Actor = asOperator
-	cmd.Audit = r.audit("api_key.updated", key.OrganizationID, cluster.KindKey, key.ID, detail...)
+	cmd.Audit = r.audit("api_key.updated", key.OrganizationID, replica.KindKey, key.ID, detail...)
 	if tag != "" {
 		cmd.IfMatch = []string{tag}
 	}

@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -118,9 +118,9 @@ func (s *Service) RotateSecretsKey(ctx context.Context, by Operator, name string
 	now := s.clock()
 	_, err = s.cluster.Propose(ctx, state.RotateSecretsKey{
 		OldCheck: secrets.SealedCheck, NewCheck: check,
-		Audit: []state.AuditEvent{by.event(now, "secrets_key.rotated", "", cluster.KindSecretsKey, name)},
+		Audit: []state.AuditEvent{by.event(now, "secrets_key.rotated", "", replica.KindSecretsKey, name)},
 	})
-	if cluster.RefusedWith(err, state.CodeConflict) {
+	if replica.RefusedWith(err, state.CodeConflict) {
 		return web.NewProblem(http.StatusConflict, "conflict", "another call changed the key at the same time; check its status again")
 	}
 	if err != nil {

@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"sluice/authapi/account"
-	"sluice/authapi/cluster"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -39,7 +39,7 @@ func (s *Service) IssueResetCode(ctx context.Context, by Operator, name string) 
 	defer cancel()
 	now := s.clock()
 	code, issued := account.NewResetCode(user, now)
-	event := by.event(now, account.EventResetCodeIssued, user.PersonalOrg, cluster.KindUser, user.ID)
+	event := by.event(now, account.EventResetCodeIssued, user.PersonalOrg, replica.KindUser, user.ID)
 	if _, err := s.cluster.Propose(ctx, state.UseOnce{Once: issued, Audit: []state.AuditEvent{event}}); err != nil {
 		return ResetCode{}, operatorError(err)
 	}

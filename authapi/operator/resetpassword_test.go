@@ -8,7 +8,7 @@ import (
 
 	"sluice/authapi/account"
 	"sluice/authapi/apitest"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/raftfsm/state"
 )
 

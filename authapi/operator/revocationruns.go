@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi/cluster"
-	"sluice/authapi/organization"
+	"sluice/authapi/account/organization"
+	"sluice/authapi/replica"
 	"sluice/raftfsm/state"
 )
 
@@ -43,7 +43,7 @@ func (s *Service) startRun(ctx context.Context, organizationID string) (int64, e
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
 	result, err := s.cluster.Propose(ctx, state.StartRevocationRun{OrganizationID: organizationID})
-	if cluster.RefusedWith(err, state.CodeNotFound) {
+	if replica.RefusedWith(err, state.CodeNotFound) {
 		return 0, nil
 	}
 	return result.Run, err
@@ -145,7 +145,7 @@ func (k *keyHistory) beginsRun(previous *keyHistory) bool {
 // histories reads the audit log for some revocations of an organization.
 func (s *Service) histories(organizationID string, revocations []state.Revocation) (keys []*keyHistory, err error) {
 	byID := map[string]*keyHistory{}
-	filter := state.AuditFilter{OrganizationID: organizationID, Event: "api_key.*", Result: cluster.ResultSuccess}
+	filter := state.AuditFilter{OrganizationID: organizationID, Event: "api_key.*", Result: replica.ResultSuccess}
 	for _, r := range revocations {
 		key, err := s.state.Key(r.KeyID)
 		if err != nil {

@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"strconv"
 
-	"sluice/authapi/cluster"
-	"sluice/authapi/organization"
-	"sluice/authapi/owner"
+	"sluice/authapi/account/organization"
+	"sluice/authapi/billing/owner"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -22,7 +22,7 @@ func inOrganization[T any](ctx context.Context, s *Service, id, note string, run
 		return result, errNoSuchOrganization()
 	}
 	s.cfg.Owners.Cluster.CatchUpToRead()
-	org, err := cluster.Found(s.cfg.Owners.Cluster, func() (*state.Organization, error) { return organization.Read(s.cfg.Owners.State, id) })
+	org, err := replica.Found(s.cfg.Owners.Cluster, func() (*state.Organization, error) { return organization.Read(s.cfg.Owners.State, id) })
 	if err != nil || org == nil || org.DeletedAt != 0 {
 		return result, operatorError(cmp.Or[error](err, errNoSuchOrganization()))
 	}
@@ -58,7 +58,7 @@ func (s *Service) setTerms(ctx context.Context, by Operator, note string, cmd st
 		if err != nil {
 			return Organization{}, err
 		}
-		cmd.Audit = []state.AuditEvent{s.caller(by, note).Event("organization.updated", org.ID, cluster.KindOrganization, org.ID, detail...)}
+		cmd.Audit = []state.AuditEvent{s.caller(by, note).Event("organization.updated", org.ID, replica.KindOrganization, org.ID, detail...)}
 		if _, err := s.cfg.Owners.Cluster.Propose(ctx, cmd); err != nil {
 			return Organization{}, err
 		}
@@ -109,7 +109,7 @@ func (s *Service) UpdateOwner(ctx context.Context, by Operator, organizationID, 
 func (s *Service) DeleteOwner(ctx context.Context, by Operator, organizationID, id, note string) error {
 	_, err := inOrganization(ctx, s, organizationID, note, func(ctx context.Context, org *state.Organization) (struct{}, error) {
 		err := s.cfg.Owners.Delete(ctx, s.caller(by, note), org, id)
-		if cluster.RefusedWith(err, state.CodeForbidden) { // to an operator, this means that no such organization is stored
+		if replica.RefusedWith(err, state.CodeForbidden) { // to an operator, this means that no such organization is stored
 			err = web.NewProblem(http.StatusNotFound, state.CodeNotFound, "the organization has no such owner")
 		}
 		return struct{}{}, err

@@ -11,10 +11,10 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi/cluster"
+	"sluice/authapi/account/organization"
 	"sluice/authapi/credential"
-	"sluice/authapi/organization"
 	"sluice/authapi/policy"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -36,7 +36,7 @@ func (s *Service) Subject(text string) (policy.Subject, error) {
 	}
 	if parts := strings.SplitN(text, ":", 3); len(parts) == 3 && (parts[0] == "check" || parts[0] == "descriptor") {
 		return s.callersSubject(parts[0], parts[1], parts[2])
-	} else if len(parts) == 3 && parts[0] == cluster.KindOwner {
+	} else if len(parts) == 3 && parts[0] == replica.KindOwner {
 		return s.ownerSubject(parts[1], parts[2])
 	}
 	switch kind, _, _ := strings.Cut(text, "_"); {
@@ -126,7 +126,7 @@ func (s *Service) keySubject(k *state.APIKey) (policy.Subject, error) {
 	if err != nil {
 		return policy.Subject{}, err
 	}
-	out := policy.Subject{Kind: cluster.KindKey, ID: k.ID, OrganizationID: k.OrganizationID}
+	out := policy.Subject{Kind: replica.KindKey, ID: k.ID, OrganizationID: k.OrganizationID}
 	states := organization.NewKeyStates(s.state, a.Now)
 	makers, err := states.Makers(k)
 	if err != nil {
@@ -181,7 +181,7 @@ func (s *Service) ownerSubject(organizationID, owner string) (policy.Subject, er
 			return OwnerSubject(s, organizationID, owner)
 		}
 	}
-	record, err := cluster.OwnerOf(s.state, organizationID, owner)
+	record, err := replica.OwnerOf(s.state, organizationID, owner)
 	for after, known := "", record != nil; !known && err == nil; {
 		var keys []state.APIKey
 		if keys, err = filter.Candidates(s.state, organizationID, after, 1); len(keys) == 0 {
@@ -205,7 +205,7 @@ func OwnerSubject(s *Service, organizationID, owner string) (policy.Subject, err
 	if err != nil {
 		return policy.Subject{}, err
 	}
-	out := policy.Subject{Kind: cluster.KindOwner, ID: owner, OrganizationID: org.ID}
+	out := policy.Subject{Kind: replica.KindOwner, ID: owner, OrganizationID: org.ID}
 	switch {
 	case org.DisabledAt != 0:
 		out.Note, out.Rejected = noteOrganizationDisabled(org), true
@@ -220,7 +220,7 @@ func (s *Service) userSubject(id string) (policy.Subject, error) {
 	if err != nil {
 		return policy.Subject{}, err
 	}
-	out := policy.Subject{Kind: cluster.KindUser, ID: user.ID, OrganizationID: user.PersonalOrg}
+	out := policy.Subject{Kind: replica.KindUser, ID: user.ID, OrganizationID: user.PersonalOrg}
 	if user.DeletedAt != 0 || user.DisabledAt != 0 {
 		out.Note, out.Rejected = "the account is closed, so every request with its tokens gets a 401", true
 	}
@@ -239,7 +239,7 @@ func (s *Service) organizationSubject(id string) (policy.Subject, error) {
 	if err != nil {
 		return policy.Subject{}, err
 	}
-	out := policy.Subject{Kind: cluster.KindOrganization, ID: org.ID, OrganizationID: org.ID}
+	out := policy.Subject{Kind: replica.KindOrganization, ID: org.ID, OrganizationID: org.ID}
 	switch {
 	case org.DeletedAt != 0:
 		out.Note = "the organization is deleted"
@@ -276,7 +276,7 @@ func (s *Service) addressSubject(text string) (policy.Subject, error) {
 }
 
 // ResetLimits sets the subject's counters back to zero on every node, with one command and audit event per 64 buckets. It
-// returns once this node has applied the reset. Errors are those of [cluster.Client.Propose]. After an error, earlier groups of
+// returns once this node has applied the reset. Errors are those of [replica.Client.Propose]. After an error, earlier groups of
 // 64 buckets stay reset.
 func (s *Service) ResetLimits(ctx context.Context, subject policy.Subject) error {
 	return s.ResetLimitsBy(ctx, Operator{}, subject)
@@ -284,7 +284,7 @@ func (s *Service) ResetLimits(ctx context.Context, subject policy.Subject) error
 
 // ResetLimitsBy is like ResetLimits and names the operator in the audit log.
 func (s *Service) ResetLimitsBy(ctx context.Context, by Operator, subject policy.Subject) error {
-	for buckets := range slices.Chunk(subject.Buckets, cluster.MaxResets) {
+	for buckets := range slices.Chunk(subject.Buckets, replica.MaxResets) {
 		now := s.clock()
 		cmd := state.ResetBucket{At: now.UnixMilli()}
 		var names []string

@@ -13,10 +13,10 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/cluster"
 	"sluice/authapi/operator"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/replica"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -242,7 +242,7 @@ func TestResetLimits_FailsWhileRoomIsBeingMade(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Buckets = buckets[:1]
-	if err := e.Server.Operator.ResetLimits(t.Context(), s); !cluster.RefusedWith(err, state.CodeTooManyResets) {
+	if err := e.Server.Operator.ResetLimits(t.Context(), s); !replica.RefusedWith(err, state.CodeTooManyResets) {
 		t.Errorf("got %v, want too many resets", err)
 	}
 }

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi/cluster"
-	"sluice/authapi/internal/consequence"
-	"sluice/authapi/organization"
+	"sluice/authapi/account/organization"
+	"sluice/authapi/operator/consequence"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/replica"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
@@ -84,7 +84,7 @@ func (s *Service) setDisabled(ctx context.Context, by Operator, id string, disab
 	if disabled {
 		name = "organization.disabled"
 	}
-	event := by.event(s.clock(), name, id, cluster.KindOrganization, id, noted(note)...)
+	event := by.event(s.clock(), name, id, replica.KindOrganization, id, noted(note)...)
 	if _, err := s.cluster.Propose(ctx, state.SetOrgTerms{OrganizationID: id, Disabled: &disabled, Audit: []state.AuditEvent{event}}); err != nil {
 		return nil, err
 	}
@@ -242,7 +242,7 @@ func (s *Service) returnWarning(org string, members []state.Membership) []string
 // canCreateOrganization reports whether a member can sign in to another organization. Only such a session can create one.
 func (s *Service) canCreateOrganization(m state.Membership) bool {
 	return slices.ContainsFunc(s.usableMemberships(m.UserID), func(other state.Membership) bool {
-		disabled, _ := cluster.OrganizationDisabled(s.state, other.OrganizationID)
+		disabled, _ := replica.OrganizationDisabled(s.state, other.OrganizationID)
 		return other.OrganizationID != m.OrganizationID && !disabled
 	})
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"io"
 
-	"sluice/authapi/operator/internal/transfer"
+	"sluice/authapi/operator/transfer"
 	"sluice/raftfsm/state"
 )
 

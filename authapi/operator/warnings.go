@@ -3,8 +3,8 @@ package operator
 import (
 	"context"
 
-	"sluice/authapi/cluster"
-	"sluice/authapi/internal/consequence"
+	"sluice/authapi/operator/consequence"
+	"sluice/authapi/replica"
 )
 
 // This file passes warnings to operators. Package consequence finds those about single changes, and package transfer those about
@@ -15,7 +15,7 @@ type warningsKey struct{}
 // WithWarnings returns a context in which changes of the cluster of s pass their warnings to fn.
 func WithWarnings(ctx context.Context, s *Service, fn func(warning string)) context.Context {
 	source := consequence.Source{State: s.state, Settings: s.settings, Clock: s.clock, Limits: s.limits, AllKeys: true}
-	return cluster.WithWatcher(context.WithValue(ctx, warningsKey{}, fn), source.Watch(nil, fn))
+	return replica.WithWatcher(context.WithValue(ctx, warningsKey{}, fn), source.Watch(nil, fn))
 }
 
 // Warn passes warnings to the function of [WithWarnings], if ctx has one.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"sluice/authapi/policy/price"
-	"sluice/authapi/requestlog"
-	"sluice/authapi/usage/meter"
+	"sluice/authapi/traffic/meter"
+	"sluice/authapi/traffic/requestlog"
 	"sluice/limiter"
 )
 

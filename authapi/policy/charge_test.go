@@ -10,9 +10,10 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest"
+	"sluice/authapi/apitest/limitstest"
+	"sluice/authapi/edge/refusal"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
-	"sluice/authapi/refusal"
 	"sluice/limiter"
 	"sluice/limiter/calendar"
 	"sluice/raftfsm/state"
@@ -27,7 +28,7 @@ var (
 // gathering names the charges of requests to one route, without spending.
 type gathering struct {
 	set    *policy.Set
-	limits *authtest.Limits
+	limits *limitstest.Limits
 	policy.Decision
 }
 
@@ -40,7 +41,7 @@ func newGathering(t *testing.T, cfg policy.LimitConfig) *gathering {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &gathering{set: set, limits: authtest.NewLimits(authtest.NewClock(apitest.Epoch))}
+	return &gathering{set: set, limits: limitstest.NewLimits(authtest.NewClock(apitest.Epoch))}
 }
 
 // last returns the last charge of a payer's request. The payer is nil for an anonymous request.
@@ -199,7 +200,7 @@ func TestShadow_QuotasWaitTogether(t *testing.T) {
 
 func TestRefusal_SaysWhy(t *testing.T) {
 	t.Parallel()
-	var quotas *authtest.Quotas
+	var quotas *limitstest.Quotas
 	e := apitest.Start(t, func(c *authapi.Config) {
 		quotas = apitest.UseQuotas(t, c)
 		c.Limit.Policies = []policy.Policy{apitest.PolicyBy("sold", apitest.Monthly(50), policy.ByKey)}

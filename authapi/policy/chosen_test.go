@@ -8,11 +8,11 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/explain"
+	"sluice/authapi/operator/explain"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/limiter"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/raftfsm/state"
 )
 

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"sluice/authapi/internal/waiting"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/replica/waiting"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/raftfsm/state"

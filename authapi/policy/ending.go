@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"sluice/authapi/policy/price"
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
 	"sluice/limiter/quota"
 )
 

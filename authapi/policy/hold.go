@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"sluice/authapi/usage/meter"
+	"sluice/authapi/traffic/meter"
 	"sluice/limiter"
 	"sluice/limiter/quota"
 )

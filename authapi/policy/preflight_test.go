@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest"
+	"sluice/authapi/apitest/limitstest"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 )
@@ -19,7 +20,7 @@ func TestPreflights_FollowOnlyRatesOfOneCaller(t *testing.T) {
 	all := append([]policy.Dimension{policy.ByOrganization, policy.ByRoute, "host", "header:X-Tenant"}, ofCaller...)
 	rules := []route.RouteRule{{Methods: []string{"GET"}}}
 	routes := []route.Route{{Name: "a", PathPrefix: "/a", Rules: rules}, {Name: "b", PathPrefix: "/b", Rules: rules}}
-	limits := authtest.NewLimits(authtest.NewClock(apitest.Epoch))
+	limits := limitstest.NewLimits(authtest.NewClock(apitest.Epoch))
 	for seed := range uint64(500) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		cfg := policy.DefaultLimits()

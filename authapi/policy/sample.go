@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"sluice/authapi/policy/price"
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
 	"sluice/limiter"
 	"sluice/limiter/quota"
 )

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/authapi/internal/queue"
+	"sluice/authapi/base/queue"
 	"sluice/limiter"
 )
 

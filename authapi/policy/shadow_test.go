@@ -7,17 +7,17 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/apitest/authtest"
+	"sluice/authapi/apitest/limitstest"
+	"sluice/authapi/edge/refusal"
 	"sluice/authapi/policy"
-	"sluice/authapi/refusal"
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
 
 // slowPeer makes the charges of org_1 under one rule wait until loan is closed.
 type slowPeer struct {
-	*authtest.Limits
+	*limitstest.Limits
 	rule limiter.Rule
 	loan chan struct{}
 }
@@ -34,7 +34,7 @@ func TestShadow_WaitsOfOneCustomerHoldUpNoOther(t *testing.T) {
 	rule, loan := apitest.Window(77, 60), make(chan struct{})
 	defer close(loan)
 	e := apitest.Start(t, func(c *authapi.Config) {
-		c.Limits = slowPeer{c.Limits.(*authtest.Limits), rule, loan}
+		c.Limits = slowPeer{c.Limits.(*limitstest.Limits), rule, loan}
 		c.Limit.Policies = []policy.Policy{{Name: "trial", By: []policy.Dimension{policy.ByKey}, Rule: rule, Shadow: true}}
 	})
 	e.Limits.WouldWait.Store(true)

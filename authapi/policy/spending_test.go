@@ -13,7 +13,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/apitest/authtest"
+	"sluice/authapi/apitest/limitstest"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/limiter"
@@ -159,7 +159,7 @@ func TestSpending_MethodsAreThoseOfTheDescribedRequest(t *testing.T) {
 
 // provisional counts the admitted charges that still await their settlement.
 type provisional struct {
-	*authtest.Real
+	*limitstest.Real
 	mu          sync.Mutex
 	taken, open int
 	refunded    atomic.Int64 // units

@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 
 	"sluice/authapi/policy/route"
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
 )
 
 // This file names the values that a request is counted by, for people who ask whose counter has refused it.

@@ -3,7 +3,7 @@ package policy
 import (
 	"time"
 
-	"sluice/authapi/duration"
+	"sluice/authapi/base/duration"
 )
 
 // WrongWindow is the problem of a field "window" that has neither a valid length nor a period of the calendar.

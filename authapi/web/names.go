@@ -7,6 +7,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"sluice/raftfsm/base/textfile"
+
 	"golang.org/x/net/idna"
 	"golang.org/x/text/unicode/norm"
 )
@@ -63,26 +65,16 @@ func NormalEmail(s string) (string, bool) {
 	local, domain := s[:at], s[at+1:]
 	// A domain may need a joiner between letters. The encoding knows where.
 	joiner := func(r rune) bool { return r == '\u200c' || r == '\u200d' }
-	if strings.ContainsFunc(local, Unseen) || strings.ContainsFunc(domain, func(r rune) bool { return Unseen(r) && !joiner(r) }) {
+	if strings.ContainsFunc(local, textfile.Unseen) || strings.ContainsFunc(domain, func(r rune) bool { return textfile.Unseen(r) && !joiner(r) }) {
 		return "", false
 	}
-	if !IsASCII(domain) {
+	if !textfile.IsASCII(domain) {
 		var err error
 		if domain, err = idna.Lookup.ToASCII(domain); err != nil {
 			return "", false
 		}
 	}
 	return knownEmail(norm.NFC.String(strings.ToLower(local)) + "@" + domain)
-}
-
-// IsASCII reports whether s has only ASCII characters.
-func IsASCII(s string) bool {
-	return !strings.ContainsFunc(s, func(r rune) bool { return r > unicode.MaxASCII })
-}
-
-// Unseen reports whether a character shows nothing, or changes how others are shown.
-func Unseen(r rune) bool {
-	return !unicode.IsPrint(r) || unicode.In(r, unicode.Other_Default_Ignorable_Code_Point, unicode.Variation_Selector)
 }
 
 // knownEmail returns the form in which an account's address is found: lower case throughout. The local part's case could
@@ -124,7 +116,7 @@ func lowersToASCII(r rune) bool {
 
 // turnsASCII reports whether lower case or compatibility makes ASCII of another character, as of a full-width letter.
 func turnsASCII(r rune) bool {
-	return r > unicode.MaxASCII && (lowersToASCII(r) || IsASCII(norm.NFKC.String(string(r))))
+	return r > unicode.MaxASCII && (lowersToASCII(r) || textfile.IsASCII(norm.NFKC.String(string(r))))
 }
 
 // EmailForms returns the forms in which an account may have an address. Earlier versions kept letters beyond ASCII as they were
@@ -163,7 +155,7 @@ func CheckName(name string) (trimmed, wrong string) {
 }
 
 // shows reports whether a character can be seen.
-func shows(r rune) bool { return r != ' ' && r != '\u2800' && !Unseen(r) }
+func shows(r rune) bool { return r != ' ' && r != '\u2800' && !textfile.Unseen(r) }
 
 // spells reports whether a format character belongs to spelling. Those that change the direction or the shape of what follows
 // do not.

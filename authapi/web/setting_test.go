@@ -6,7 +6,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"sluice/authapi/duration"
+	"sluice/authapi/base/duration"
 	"sluice/authapi/web"
 )
 

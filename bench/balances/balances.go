@@ -13,10 +13,10 @@ import (
 	"strings"
 	"time"
 
-	"sluice/bench/internal/apiclient"
-	"sluice/bench/internal/load"
-	"sluice/bench/internal/option"
-	"sluice/bench/internal/report"
+	"sluice/bench/apiclient"
+	"sluice/bench/load"
+	"sluice/bench/option"
+	"sluice/bench/report"
 )
 
 // Action is what [Trials.Fault] does to a node.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestTrials_FindFlaws_Long shows that the checks can fail. The system tests run the trials at a real cluster.

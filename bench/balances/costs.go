@@ -8,10 +8,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/bench/internal/apiclient"
-	"sluice/bench/internal/load"
-	"sluice/bench/internal/local"
-	"sluice/bench/internal/stats"
+	"sluice/bench/apiclient"
+	"sluice/bench/load"
+	"sluice/bench/local"
+	"sluice/bench/stats"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/bench/internal/load"
+	"sluice/bench/load"
 )
 
 // fake is a cluster with one balance, and with one flaw or none.

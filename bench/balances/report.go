@@ -9,7 +9,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"sluice/bench/internal/report"
+	"sluice/bench/report"
 )
 
 // Report is the result of [Trials.Run].

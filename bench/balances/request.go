@@ -10,7 +10,7 @@ import (
 	"net"
 	"net/http"
 
-	"sluice/bench/internal/apiclient"
+	"sluice/bench/apiclient"
 )
 
 type object = map[string]any

@@ -11,9 +11,9 @@ import (
 	"sync"
 	"time"
 
-	"sluice/bench/internal/apiclient"
-	"sluice/bench/internal/fixture"
-	"sluice/bench/internal/report"
+	"sluice/bench/apiclient"
+	"sluice/bench/fixture"
+	"sluice/bench/report"
 )
 
 // These must agree with the settings in docs/reference/trials.md.

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"sluice/bench/internal/apiclient"
+	"sluice/bench/apiclient"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"sync"
 
-	"sluice/bench/internal/apiclient"
+	"sluice/bench/apiclient"
 )
 
 const slotClients = 50

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/bench/internal/apiclient"
+	"sluice/bench/apiclient"
 )
 
 // clientPause is how long a client waits after a refusal, and between its requests while faults are still to come.

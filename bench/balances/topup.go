@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"sluice/bench/internal/stats"
+	"sluice/bench/stats"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/bench/internal/apiclient"
+	"sluice/bench/apiclient"
 )
 
 const (

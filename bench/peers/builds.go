@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
-	"sluice/bench/internal/apiclient"
-	"sluice/bench/internal/local"
+	"sluice/bench/apiclient"
+	"sluice/bench/local"
 )
 
 // buildRows compare two binaries of Sluice on three nodes, where they also report to each other. They need -earlier.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 )
 
 // countedNode is a node from `sluice init` that runs in valgrind's tool callgrind.

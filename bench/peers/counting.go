@@ -18,9 +18,9 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/bench/apiclient"
 	"sluice/bench/floor"
-	"sluice/bench/internal/apiclient"
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 )
 
 // The rows "one counter" show how far a client can tell three nodes from one counter, and what it costs to hide the difference.

@@ -8,7 +8,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 )
 
 // disk measures the bytes that a node writes for each check in the cluster.

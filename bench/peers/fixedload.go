@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"sluice/bench"
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 )
 
 // fixedLoad returns a load of so many checks a second, each with a random one of the stored keys.

@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"time"
 
-	"sluice/bench/internal/apiclient"
-	"sluice/bench/internal/local"
+	"sluice/bench/apiclient"
+	"sluice/bench/local"
 )
 
 // Both clusters have gubernatorNodes nodes. All calls go to the first node, and are spread over gubernatorNames limits.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"sluice/bench"
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 )
 
 // The shape of every load over HTTP/2.

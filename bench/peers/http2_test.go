@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 )
 
 func TestHTTP2_EveryProxyCarriesEveryLoad(t *testing.T) {

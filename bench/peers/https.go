@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"sluice/bench"
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 )
 
 // httpsRows compare one node from `sluice init` with proxies that check nothing. All of them end TLS.

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 )
 
 // nodeFiles describes what `sluice init` has written.

@@ -17,8 +17,8 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"sluice/bench/internal/apiclient"
-	"sluice/bench/internal/local"
+	"sluice/bench/apiclient"
+	"sluice/bench/local"
 )
 
 const (

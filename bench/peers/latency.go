@@ -19,9 +19,9 @@ import (
 	"time"
 
 	"sluice/bench"
-	"sluice/bench/internal/apiclient"
-	"sluice/bench/internal/local"
-	"sluice/bench/internal/wire"
+	"sluice/bench/apiclient"
+	"sluice/bench/local"
+	"sluice/bench/wire"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"sluice/bench"
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 )
 
 // withLoop makes a loop over n different requests the server's load. It first sends each request once to each target, so

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"sluice/bench"
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 )
 
 // Exit codes are those of sluice.

@@ -10,9 +10,9 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/valyala/fasthttp"
 
+	"sluice/bench/apiclient"
 	"sluice/bench/floor"
-	"sluice/bench/internal/apiclient"
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 )
 
 // manyLimit is the limit of each stored key. It is what local.Settings gives Sluice's keys.

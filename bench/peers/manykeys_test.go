@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 )
 
 // TestRedisWithKeys_ChecksKeyAndLimit makes sure that the front does the work that Sluice is compared with.

@@ -16,7 +16,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 )
 
 // maxConnections keeps the streams, which are a tenth as many, within a route's default max_requests.

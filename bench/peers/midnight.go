@@ -16,8 +16,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"sluice/bench"
-	"sluice/bench/internal/apiclient"
-	"sluice/bench/internal/local"
+	"sluice/bench/apiclient"
+	"sluice/bench/local"
 )
 
 // midnight measures one server under a fixed load, while the quotas of all owners begin a new period.

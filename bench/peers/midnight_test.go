@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 )
 
 // TestMidnight_RenewsTheQuota has one owner, whose quota is spent by the first use. So a check passes only if a period really begins.

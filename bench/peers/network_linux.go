@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 )
 
 const tunDevice = "/dev/net/tun"

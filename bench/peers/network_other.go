@@ -7,7 +7,7 @@ import (
 	"os/exec"
 	"time"
 
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 )
 
 var errNeedsLinux = &local.MissingError{Reason: "a network namespace needs Linux"}

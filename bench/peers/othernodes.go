@@ -8,8 +8,8 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"sluice/bench/internal/apiclient"
-	"sluice/bench/internal/local"
+	"sluice/bench/apiclient"
+	"sluice/bench/local"
 )
 
 // otherNodes measures what a check costs the nodes that do not answer it. One follower, the bystander, gets no request.

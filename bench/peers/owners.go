@@ -8,7 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 )
 
 // The limits that the owners of most rows have.

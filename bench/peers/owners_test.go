@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 )
 
 // TestOwners_HaveTheSameLimits makes sure that Redis and Sluice both keep the lowest of an owner's limits.

@@ -25,7 +25,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sluice/bench"
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 	"sluice/raftfsm/logstore"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 )
 
 // frontVariable makes a test binary act as this program. Nodes inherit it, and would refuse a name that begins with SLUICE_.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 )
 
 func needRedis(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/bench/floor"
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 )
 
 // redisFrontCommand runs what stands between a client and Redis, as a process of its own.

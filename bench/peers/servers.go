@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"sluice/bench"
+	"sluice/bench/apiclient"
 	"sluice/bench/floor"
-	"sluice/bench/internal/apiclient"
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 )
 
 // Names of the peers.

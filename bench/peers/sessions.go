@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"sluice/bench"
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 )
 
 // hashesAtOnce is how many users sign in or register at the same time. More would only wait for their hashes, and then get a 503.

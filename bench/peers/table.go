@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"sluice/bench"
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 )
 
 // row is one promise: a kind of load, what is measured, and what it is compared with, in turn.

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"sluice/bench"
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 )
 
 // started starts a server for the rest of the test, which is skipped if the server is not installed.

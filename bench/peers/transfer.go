@@ -11,7 +11,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"sluice/bench/internal/local"
+	"sluice/bench/local"
 )
 
 const (

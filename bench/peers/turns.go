@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"sluice/bench"
-	"sluice/bench/internal/apiclient"
+	"sluice/bench/apiclient"
 )
 
 const (

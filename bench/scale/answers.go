@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"sluice/bench/internal/report"
-	"sluice/bench/internal/stats"
+	"sluice/bench/report"
+	"sluice/bench/stats"
 )
 
 // This file has the sentence with which each report begins.

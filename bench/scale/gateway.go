@@ -8,10 +8,10 @@ import (
 	"path/filepath"
 	"time"
 
-	"sluice/bench/internal/local"
-	"sluice/bench/internal/option"
-	"sluice/bench/internal/report"
-	"sluice/bench/internal/stats"
+	"sluice/bench/local"
+	"sluice/bench/option"
+	"sluice/bench/report"
+	"sluice/bench/stats"
 )
 
 // Gateway measures the gateway of one node, which checks a key and its limit. It compares the gateway with nginx, which only

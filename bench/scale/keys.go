@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"sluice/bench/internal/apiclient"
-	"sluice/bench/internal/local"
-	"sluice/bench/internal/option"
-	"sluice/bench/internal/report"
+	"sluice/bench/apiclient"
+	"sluice/bench/local"
+	"sluice/bench/option"
+	"sluice/bench/report"
 )
 
 // Keys measures the forward-auth check against the number of credentials in use.

@@ -5,8 +5,8 @@ import (
 	"io"
 	"strconv"
 
-	"sluice/bench/internal/report"
-	"sluice/bench/internal/stats"
+	"sluice/bench/report"
+	"sluice/bench/stats"
 )
 
 // KeysReport is the result of [Keys].

@@ -6,10 +6,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/bench/internal/apiclient"
-	"sluice/bench/internal/local"
-	"sluice/bench/internal/report"
-	"sluice/bench/internal/stats"
+	"sluice/bench/apiclient"
+	"sluice/bench/local"
+	"sluice/bench/report"
+	"sluice/bench/stats"
 )
 
 // Limits measures the forward-auth check under limits by owner. Every owner has one key.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strconv"
 
-	"sluice/bench/internal/report"
-	"sluice/bench/internal/stats"
+	"sluice/bench/report"
+	"sluice/bench/stats"
 )
 
 // LimitsReport is the result of [Limits].

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"sluice/bench/internal/report"
+	"sluice/bench/report"
 )
 
 // remarks returns what a reader must know about the figures.

@@ -6,11 +6,11 @@ import (
 	"io"
 	"time"
 
-	"sluice/bench/internal/apiclient"
-	"sluice/bench/internal/local"
-	"sluice/bench/internal/option"
-	"sluice/bench/internal/report"
-	"sluice/bench/internal/stats"
+	"sluice/bench/apiclient"
+	"sluice/bench/local"
+	"sluice/bench/option"
+	"sluice/bench/report"
+	"sluice/bench/stats"
 )
 
 // Quotas measures what a monthly quota for each key adds to a rate. One cluster has both limits, and its reference has only the rate.

@@ -21,10 +21,10 @@ import (
 	"strings"
 	"time"
 
-	"sluice/bench/internal/local"
-	"sluice/bench/internal/option"
-	"sluice/bench/internal/report"
-	"sluice/bench/internal/stats"
+	"sluice/bench/local"
+	"sluice/bench/option"
+	"sluice/bench/report"
+	"sluice/bench/stats"
 )
 
 // Setup is what all measurements need. Its fields and those of the measurements have no defaults.

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"sluice/bench/internal/local"
-	"sluice/bench/internal/option"
-	"sluice/bench/internal/stats"
+	"sluice/bench/local"
+	"sluice/bench/option"
+	"sluice/bench/stats"
 )
 
 // The measurements themselves need the program. Their tests are in cmd/sluice/systemtest.

@@ -10,11 +10,11 @@ import (
 	"syscall"
 	"time"
 
-	"sluice/bench/internal/apiclient"
-	"sluice/bench/internal/local"
-	"sluice/bench/internal/option"
-	"sluice/bench/internal/report"
-	"sluice/bench/internal/stats"
+	"sluice/bench/apiclient"
+	"sluice/bench/local"
+	"sluice/bench/option"
+	"sluice/bench/report"
+	"sluice/bench/stats"
 )
 
 // Start measures how long a cluster with many keys takes to start, and how much memory and disk a node needs afterwards. One

@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"sluice/bench/internal/apiclient"
-	"sluice/bench/internal/local"
-	"sluice/bench/internal/option"
+	"sluice/bench/apiclient"
+	"sluice/bench/local"
+	"sluice/bench/option"
 )
 
 // subject is a cluster with the credentials that a load uses.

@@ -9,13 +9,13 @@ import (
 // compiledAgain says which other packages Go may compile a second time for the tests of a directory. The first row that matches counts.
 var compiledAgain = []struct{ tests, allowed string }{
 	// A package's own test support imports the package.
-	{"authapi", "authapi/apitest authapi/grpcapi"},
+	{"authapi", "authapi/apitest authapi/check/grpcapi"},
 	{"node", "node/nodetest"},
 	{"raftfsm", "raftfsm/fsmtest"},
 	// The simulator of quotas runs real allowances, and needs the unexported number of safeguards.
 	{"limiter/quota", "limiter/allowance"},
 	// These tests compare unexported results with a server, for settings that they read as users write them.
-	{"authapi/effects", "node/adminapi node/config node/privilege node/trust node/webhook"},
+	{"node/effects", "node/adminapi node/config node/config/privilege node/config/trust node/report/webhook"},
 	// Only the wiring lies between these packages and a test's server.
 	{"authapi/...", "authapi authapi/apitest"},
 }

@@ -16,8 +16,8 @@ import (
 var layers = []area{
 	{
 		folder:   "cmd/sluice",
-		uses:     "authapi/... bench bench/balances bench/floor bench/scale limiter/durable node/...",
-		testsUse: "docs/docstest limiter/calendar limiter/longtest limiter/quota raftfsm raftfsm/fsmtest raftfsm/logstore raftfsm/state",
+		uses:     "authapi/... bench bench/balances bench/floor bench/scale limiter/base/durable node/...",
+		testsUse: "docs/docstest limiter/calendar limiter/base/longtest limiter/quota raftfsm raftfsm/fsmtest raftfsm/logstore raftfsm/state",
 		rows: []string{
 			". internal/clitest systemtest systemtest/netfault",
 			"systemtest/applications systemtest/contract systemtest/manual systemtest/proxies systemtest/selling systemtest/upgrade",
@@ -32,8 +32,8 @@ var layers = []area{
 	},
 	{
 		folder:   "node",
-		uses:     "authapi/... limiter limiter/allowance limiter/calendar limiter/durable limiter/quota raftfsm raftfsm/logstore raftfsm/shares raftfsm/state",
-		testsUse: "docs/docstest limiter/longtest raftfsm/fsmtest",
+		uses:     "authapi/... limiter limiter/allowance limiter/calendar limiter/base/durable limiter/quota raftfsm raftfsm/logstore raftfsm/shares raftfsm/state",
+		testsUse: "docs/docstest limiter/base/longtest raftfsm/fsmtest",
 		rows: []string{
 			"clustertest nodetest nodetest/acmetest tracing/tracingtest",
 			"nodetest/dnstest",
@@ -55,9 +55,9 @@ var layers = []area{
 	},
 	{
 		folder: "authapi",
-		uses:   "limiter limiter/balance limiter/calendar limiter/checksum limiter/durable limiter/quota raftfsm/state",
+		uses:   "limiter limiter/quota/balance limiter/calendar limiter/base/checksum limiter/base/durable limiter/quota raftfsm/state",
 		// Test doubles apply the real rules, and the tests of effects read settings as users write them.
-		testsUse: "limiter/longtest node/config raftfsm/batch raftfsm/record raftfsm/recordtest raftfsm/rules",
+		testsUse: "limiter/base/longtest node/config raftfsm/batch raftfsm/record raftfsm/recordtest raftfsm/rules",
 		rows: []string{
 			"apitest",
 			"apitest/contract apitest/authtest apitest/authtest/idp apitest/authtest/issuertest grpcapi",
@@ -97,8 +97,8 @@ var layers = []area{
 	},
 	{
 		folder:   "raftfsm",
-		uses:     "limiter/calendar limiter/durable limiter/quota",
-		testsUse: "limiter limiter/allowance limiter/longtest", // they make the IDs of quotas, and the log of real nodes
+		uses:     "limiter/calendar limiter/base/durable limiter/quota",
+		testsUse: "limiter limiter/allowance limiter/base/longtest", // they make the IDs of quotas, and the log of real nodes
 		rows: []string{
 			"fsmtest",
 			". recordtest",
@@ -111,7 +111,7 @@ var layers = []area{
 	},
 	{
 		folder:   "bench", // it sees a cluster only through HTTP
-		testsUse: "limiter/longtest",
+		testsUse: "limiter/base/longtest",
 		rows: []string{
 			". balances floor scale",
 			"internal/compare",
@@ -124,7 +124,7 @@ var layers = []area{
 	},
 	{
 		folder:   "docs",
-		testsUse: "authapi/openapi",
+		testsUse: "authapi/web/openapi",
 		rows:     []string{"docstest"},
 	},
 }

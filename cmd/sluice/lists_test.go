@@ -96,7 +96,7 @@ func TestErrors_AsDocumented(t *testing.T) {
 		fmt.Fprintf(&list, "## %s\n\n%s", status, sections[status])
 	}
 	docstest.Check(t, page, "errors", list.String())
-	docstest.CheckFile(t, "../../authapi/openapi/codes.json", codesSchema(t, slices.Sorted(maps.Keys(codes)), statusOf, textOf))
+	docstest.CheckFile(t, "../../authapi/web/openapi/codes.json", codesSchema(t, slices.Sorted(maps.Keys(codes)), statusOf, textOf))
 }
 
 // codesSchema returns the part of the OpenAPI document that lists the codes.
@@ -142,7 +142,7 @@ func TestEvents_AsDocumented(t *testing.T) {
 	slices.Sort(lines)
 	docstest.Check(t, page, "events", strings.Join(slices.Compact(lines), "\n"))
 	slices.Sort(names)
-	docstest.CheckFile(t, "../../node/webhook/events.txt", strings.Join(slices.Compact(names), ""))
+	docstest.CheckFile(t, "../../node/report/webhook/events.txt", strings.Join(slices.Compact(names), ""))
 }
 
 func commandTree(t *testing.T) *kong.Node {

@@ -17,7 +17,7 @@ import (
 
 // mayUseUnsafe lists the files and folders that may import unsafe, or make a system call by its number.
 var mayUseUnsafe = []string{
-	"authapi/usage/meter/entry.go",        // atomic counters in a mapped file
+	"authapi/traffic/meter/entry.go",      // atomic counters in a mapped file
 	"limiter/internal/",                   // records in mapped files, and the clock that counts suspension
 	"raftfsm/logstore/letgo_linux.go",     // madvise on bbolt's mapped file
 	"node/nodetest/clock.go",              // only tests use it: package time cannot move a wall time alone

@@ -22,7 +22,7 @@ func TestVersion_IsTheSameEverywhere(t *testing.T) {
 	t.Parallel()
 	version := strings.TrimSuffix(released, "-dev")
 	for file, form := range map[string]string{
-		"authapi/openapi/base.json":                   "\n  \"version\": %q",
+		"authapi/web/openapi/base.json":               "\n  \"version\": %q",
 		"node/adminapi/reference/calls.json":          "\"version\": %q",
 		"CHANGELOG.md":                                "\n## %s (",
 		"deploy/clients/typescript/package.json":      "\n  \"version\": %q",

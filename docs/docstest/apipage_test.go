@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/authapi/openapi"
+	"sluice/authapi/web/openapi"
 )
 
 func TestPublicAPI_AsDocumented(t *testing.T) {

@@ -6,7 +6,7 @@ package docstest
 
 // The test of cmd/sluice writes codes.json, which the other tests embed. So they are compiled after it has run.
 //go:generate go test -count 1 ../../cmd/sluice -run AsDocumented -update
-//go:generate go test -p 1 -count 1 ../../node/metrics ../../node/adminapi ../../node/config . -run AsDocumented -update
+//go:generate go test -p 1 -count 1 ../../node/admin/metrics ../../node/adminapi ../../node/config . -run AsDocumented -update
 
 import (
 	"flag"

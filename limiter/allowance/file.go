@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"sync/atomic"
 
-	"sluice/limiter/checksum"
+	"sluice/limiter/base/checksum"
 	"sluice/limiter/quota"
 )
 

@@ -3,10 +3,10 @@ package allowance
 import (
 	"testing"
 
-	"sluice/limiter/balance"
 	"sluice/limiter/calendar"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/quota"
+	"sluice/limiter/quota/balance"
 )
 
 var (

@@ -5,8 +5,8 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"sluice/limiter/balance"
 	"sluice/limiter/internal/rule"
+	"sluice/limiter/quota/balance"
 )
 
 // The values of BalanceName.By.

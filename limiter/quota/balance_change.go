@@ -3,8 +3,8 @@ package quota
 import (
 	"slices"
 
-	"sluice/limiter/balance"
 	"sluice/limiter/internal/rule"
+	"sluice/limiter/quota/balance"
 )
 
 // Outcome is the result of a BalanceChange or a HoldChange. The texts cross the wire between nodes.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"sluice/limiter/balance"
 	"sluice/limiter/quota"
+	"sluice/limiter/quota/balance"
 )
 
 // balanceFixture is a log with one balance, and one node that has this file.

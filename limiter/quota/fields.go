@@ -5,9 +5,9 @@ package quota
 import (
 	"time"
 
-	"sluice/limiter/balance"
 	"sluice/limiter/calendar"
 	"sluice/limiter/internal/rule"
+	"sluice/limiter/quota/balance"
 )
 
 // value writes what v points to. It returns false if that type is not listed.

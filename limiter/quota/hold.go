@@ -4,8 +4,8 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"sluice/limiter/balance"
 	"sluice/limiter/internal/rule"
+	"sluice/limiter/quota/balance"
 )
 
 const (

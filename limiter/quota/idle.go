@@ -3,9 +3,9 @@ package quota
 import (
 	"slices"
 
-	"sluice/limiter/balance"
 	"sluice/limiter/calendar"
 	"sluice/limiter/internal/rule"
+	"sluice/limiter/quota/balance"
 )
 
 // A record changes only with a command, and the log's time moves only with commands. So on a quiet cluster, both can be several

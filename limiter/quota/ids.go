@@ -4,7 +4,7 @@ import (
 	"encoding/base32"
 	"strings"
 
-	"sluice/limiter/balance"
+	"sluice/limiter/quota/balance"
 )
 
 // idEncoding has the alphabet of the API's other ids. Texts sort like their bytes.

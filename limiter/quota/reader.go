@@ -1,6 +1,6 @@
 package quota
 
-import "sluice/limiter/balance"
+import "sluice/limiter/quota/balance"
 
 // Reader is the replicated state as a node has applied it. The functions below read balances and holds from it.
 type Reader interface {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"sluice/limiter/balance"
+	"sluice/limiter/quota/balance"
 )
 
 // Refill grants an amount for each period of a window, which expires with the period. The zero value grants nothing.

@@ -3,7 +3,7 @@ package quota
 import (
 	"slices"
 
-	"sluice/limiter/balance"
+	"sluice/limiter/quota/balance"
 )
 
 // The refills of many balances expire at the same moment. So an item tells the log the dates of the next refill in advance. From the

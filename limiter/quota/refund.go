@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"errors"
 
-	"sluice/limiter/balance"
+	"sluice/limiter/quota/balance"
 )
 
 // A refund is a negative grant that names the grant whose payment it undoes. Its proposer reads from the history what is left to

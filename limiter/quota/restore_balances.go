@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"sluice/limiter/balance"
+	"sluice/limiter/quota/balance"
 )
 
 // windowless merges a balance or slots. If both sides have a balance, the backup's takes the place of the cluster's, and is charged

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"sluice/limiter/balance"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/quota"
+	"sluice/limiter/quota/balance"
 )
 
 func (s *shop) book() *quota.Book { return s.log.book(s.log.last()) }

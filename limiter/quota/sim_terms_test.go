@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
-	"sluice/limiter/balance"
 	"sluice/limiter/calendar"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/quota"
+	"sluice/limiter/quota/balance"
 )
 
 // seller is a shop whose terms change while calls run: the plan, the billing day, the refill and the grants. Proposals are late,

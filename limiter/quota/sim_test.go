@@ -16,7 +16,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/limiter/quota"
 )
 

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"sluice/limiter/balance"
 	"sluice/limiter/calendar"
 	"sluice/limiter/internal/rule"
+	"sluice/limiter/quota/balance"
 )
 
 // The replicated state. Times are Unix milliseconds. A fixed window has one part, and a sliding window has 16. Parts are numbered

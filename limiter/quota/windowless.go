@@ -3,8 +3,8 @@ package quota
 import (
 	"slices"
 
-	"sluice/limiter/balance"
 	"sluice/limiter/internal/rule"
+	"sluice/limiter/quota/balance"
 )
 
 // Balances and slots are records without a window: they have one part, which never ends. A balance's limit is what its grants

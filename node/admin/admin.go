@@ -26,23 +26,24 @@ import (
 	"golang.org/x/net/netutil"
 
 	"sluice/authapi"
+	"sluice/authapi/base/queue"
 	"sluice/node/admin/adminhttp"
 	"sluice/node/admin/diagnosis"
-	"sluice/node/admin/internal/status"
+	"sluice/node/admin/history"
+	"sluice/node/admin/rotation"
+	"sluice/node/admin/status"
 	"sluice/node/backup"
+	"sluice/node/base/logging"
+	"sluice/node/base/wait"
+	"sluice/node/cluster/consensus"
+	"sluice/node/cluster/gossip"
+	"sluice/node/cluster/peer"
 	"sluice/node/config"
-	"sluice/node/consensus"
-	"sluice/node/gossip"
 	"sluice/node/limits/crowding"
 	"sluice/node/limits/departure"
-	"sluice/node/logging"
 	"sluice/node/membership"
-	"sluice/node/metrics/history"
-	"sluice/node/peer"
-	"sluice/node/secret/rotation"
+	"sluice/node/report/webhook"
 	"sluice/node/settings"
-	"sluice/node/wait"
-	"sluice/node/webhook"
 	"sluice/raftfsm"
 )
 
@@ -65,7 +66,7 @@ func (a *Server) Shutdown(ctx context.Context) error { return a.http.Shutdown(ct
 func (a *Server) Close() error { return a.http.Close() }
 
 // Imports returns how many imports are under way.
-func (a *Server) Imports() wait.Count { return a.importing.Count("imports") }
+func (a *Server) Imports() queue.Count { return a.importing.Count("imports") }
 
 // Config is what New needs. All fields are required.
 type Config struct {

@@ -7,11 +7,11 @@ import (
 	"sync"
 	"time"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/operator"
+	"sluice/authapi/replica"
 	"sluice/node/admin/adminhttp"
-	"sluice/node/consensus"
-	"sluice/node/peer"
+	"sluice/node/cluster/consensus"
+	"sluice/node/cluster/peer"
 	"sluice/node/settings"
 	"sluice/raftfsm/state"
 )
@@ -44,7 +44,7 @@ func (a *Server) auditLog(r *http.Request) (operator.AuditPage, error) {
 }
 
 // refused asks all members for refused requests with an id. What a member that does not answer remembers is missing.
-func (a *Server) refused(ctx context.Context, id string) []cluster.AuditEntry {
+func (a *Server) refused(ctx context.Context, id string) []replica.AuditEntry {
 	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
 	members := a.membership.Members()
@@ -65,10 +65,10 @@ func (a *Server) refused(ctx context.Context, id string) []cluster.AuditEntry {
 		})
 	}
 	wg.Wait()
-	var list []cluster.AuditEntry
+	var list []replica.AuditEntry
 	for _, reply := range replies {
 		for _, text := range reply.Refused {
-			var entry cluster.AuditEntry
+			var entry replica.AuditEntry
 			if json.Unmarshal(text, &entry) == nil {
 				list = append(list, entry)
 			}

@@ -13,9 +13,9 @@ import (
 	"sluice/authapi/web"
 	"sluice/node/admin/adminhttp"
 	"sluice/node/backup"
-	"sluice/node/backupfile"
+	"sluice/node/cluster/peer"
 	"sluice/node/membership"
-	"sluice/node/peer"
+	"sluice/raftfsm/backupfile"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/operator"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
@@ -33,7 +33,7 @@ const (
 // Blocks lists and changes the blocks. All fields are required.
 type Blocks struct {
 	View           *raftfsm.View
-	Cluster        *cluster.Client
+	Cluster        *replica.Client
 	Clock          func() time.Time
 	ClockConfirmed func() bool // until it is true, no block is removed for its age
 }
@@ -138,8 +138,8 @@ func blockEvent(r *http.Request, networks []netip.Prefix, b state.Block, remove 
 	}
 	by := adminhttp.Operator(r)
 	e := state.AuditEvent{
-		ID: web.NewID(web.IDEvent, time.UnixMilli(b.CreatedAt)), Event: name, At: b.CreatedAt, Result: cluster.ResultSuccess,
-		ActorType: cluster.KindOperator, ActorID: by.Name, IP: by.Address, UserAgent: web.Printable(by.UserAgent),
+		ID: web.NewID(web.IDEvent, time.UnixMilli(b.CreatedAt)), Event: name, At: b.CreatedAt, Result: replica.ResultSuccess,
+		ActorType: replica.KindOperator, ActorID: by.Name, IP: by.Address, UserAgent: web.Printable(by.UserAgent),
 		SubjectType: "network", SubjectID: b.Network,
 	}
 	if b.ExpiresAt != 0 {
@@ -171,13 +171,13 @@ func (s *Blocks) propose(r *http.Request, networks []netip.Prefix, all state.Set
 	switch {
 	case err == nil:
 		return int64(result.Count), nil
-	case cluster.RefusedWith(err, state.CodeNotFound):
+	case replica.RefusedWith(err, state.CodeNotFound):
 		what := "exactly " + b.Network
 		if len(networks) > 1 {
 			what = "any of these networks"
 		}
 		return 0, web.NewProblem(http.StatusNotFound, "not_found", "there is no block of "+what+"; `sluice block list` shows the blocks")
-	case cluster.RefusedWith(err, state.CodeConflict):
+	case replica.RefusedWith(err, state.CodeConflict):
 		return 0, web.NewProblem(http.StatusConflict, "conflict",
 			fmt.Sprintf("at most %d networks can be blocked, so nothing has changed: replace some by a larger one", state.MaxListedBlocks))
 	}

@@ -7,11 +7,11 @@ import (
 	"slices"
 
 	"sluice/authapi/web"
+	"sluice/node/acme"
 	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
+	"sluice/node/base/logging"
 	"sluice/node/config"
-	"sluice/node/internal/certificates"
-	"sluice/node/logging"
 	"sluice/node/membership"
 )
 
@@ -37,7 +37,7 @@ func (a *Server) renewCertificate(r *http.Request, in adminapi.CertificateRenewa
 	event.ActorID, event.IP = by.Name, by.Address
 	a.membership.Record(r.Context(), event)
 	out, err = a.inquiry.domains.Renew(r.Context(), name)
-	if errors.Is(err, certificates.ErrPending) || errors.Is(err, certificates.ErrAccountKey) {
+	if errors.Is(err, acme.ErrPending) || errors.Is(err, acme.ErrAccountKey) {
 		return out, web.NewAdminProblem(http.StatusConflict, "conflict", err.Error())
 	}
 	return out, err

@@ -10,13 +10,13 @@ import (
 	"time"
 
 	"sluice/authapi"
-	"sluice/authapi/console"
-	"sluice/authapi/explain"
+	"sluice/authapi/operator/explain"
 	"sluice/authapi/web"
+	"sluice/authapi/web/console"
 	"sluice/node/admin/adminhttp"
 	"sluice/node/admin/consolesession"
+	"sluice/node/admin/history"
 	"sluice/node/adminapi"
-	"sluice/node/metrics/history"
 	"sluice/node/settings"
 )
 

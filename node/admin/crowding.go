@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"time"
 
-	"sluice/authapi/explain"
+	"sluice/authapi/operator/explain"
 	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
 )

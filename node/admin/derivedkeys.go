@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
-	"sluice/authapi/cluster"
-	"sluice/node/consensus"
-	"sluice/node/gossip"
-	"sluice/node/logging"
+	"sluice/authapi/replica"
+	"sluice/node/base/logging"
+	"sluice/node/cluster/consensus"
+	"sluice/node/cluster/gossip"
 	"sluice/node/membership"
 	"sluice/raftfsm/state"
 )
@@ -56,7 +56,7 @@ func (a *Server) retireDerivedKey(ctx context.Context) (done bool, err error) {
 	}
 	step := func(name, id string, change func(*state.GossipKeyring, []memberKeyring, string) (bool, error)) error {
 		event := membership.OperatorEvent(name, a.self, a.clock())
-		event.ActorType = cluster.KindSystem
+		event.ActorType = replica.KindSystem
 		_, err := a.changeKeyring(ctx, event, id, func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
 			if ring.Version != stored.Version {
 				return false, nil // another node was first

@@ -6,17 +6,17 @@ import (
 	"slices"
 
 	"sluice/authapi"
-	"sluice/authapi/explain"
+	refused "sluice/authapi/edge/refusal"
+	"sluice/authapi/operator/explain"
 	"sluice/authapi/policy"
-	refused "sluice/authapi/refusal"
 	"sluice/limiter"
-	"sluice/node/admin/internal/status"
+	"sluice/node/acme"
+	"sluice/node/admin/status"
 	"sluice/node/adminapi"
-	"sluice/node/internal/certificates"
+	"sluice/node/cluster/peer"
+	"sluice/node/cluster/problem"
 	"sluice/node/limits/rates"
 	"sluice/node/membership"
-	"sluice/node/peer"
-	"sluice/node/problem"
 	"sluice/node/settings"
 	"sluice/raftfsm/state"
 )
@@ -33,14 +33,14 @@ type Inquiry struct {
 	membership *membership.Membership
 	settings   *settings.Live
 	rates      *rates.Service
-	domains    *certificates.Service
+	domains    *acme.Service
 	api        func() *authapi.Server
 	inspector  *status.Inspector
 	refuses    func() bool
 }
 
 // NewInquiry returns an Inquiry. api returns nil while the node starts, and until then outages is not called.
-func NewInquiry(network *peer.Network, members *membership.Membership, live *settings.Live, shares *rates.Service, domains *certificates.Service,
+func NewInquiry(network *peer.Network, members *membership.Membership, live *settings.Live, shares *rates.Service, domains *acme.Service,
 	api func() *authapi.Server, outages func() problem.List, callers func() *adminapi.CallerCounts, refuses func() bool,
 ) *Inquiry {
 	return &Inquiry{

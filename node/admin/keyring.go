@@ -14,11 +14,11 @@ import (
 	"sluice/authapi/web"
 	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
-	"sluice/node/consensus"
-	"sluice/node/gossip"
-	"sluice/node/logging"
+	"sluice/node/base/logging"
+	"sluice/node/cluster/consensus"
+	"sluice/node/cluster/gossip"
+	"sluice/node/cluster/peer"
 	"sluice/node/membership"
-	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 

@@ -4,9 +4,9 @@ import (
 	"net/http"
 
 	"sluice/authapi"
-	"sluice/authapi/keycheck"
+	"sluice/authapi/account/organization"
+	"sluice/authapi/check/keycheck"
 	"sluice/authapi/operator"
-	"sluice/authapi/organization"
 	"sluice/authapi/web"
 	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"

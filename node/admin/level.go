@@ -5,11 +5,11 @@ import (
 	"net/http"
 	"strconv"
 
-	"sluice/authapi/cluster"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
-	"sluice/node/consensus"
+	"sluice/node/cluster/consensus"
 	"sluice/raftfsm/state"
 )
 
@@ -17,11 +17,11 @@ import (
 func (a *Server) withLevelGuard(next adminhttp.Handler) adminhttp.Handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		guard := func(_ context.Context, need uint64) error { return a.raiseLevel(w, r, need) }
-		return next(w, r.WithContext(cluster.WithLevelGuard(cluster.WithTrial(r.Context(), a.try), guard)))
+		return next(w, r.WithContext(replica.WithLevelGuard(replica.WithTrial(r.Context(), a.try), guard)))
 	}
 }
 
-// try implements [cluster.Trial]. It catches up first, because its result may become the call's response.
+// try implements [replica.Trial]. It catches up first, because its result may become the call's response.
 func (a *Server) try(ctx context.Context, commands ...state.Command) (state.Result, bool, error) {
 	if a.replica.UpToDate(ctx) != nil {
 		return state.Result{}, false, state.ErrUnavailable
@@ -44,7 +44,7 @@ func (a *Server) raiseLevel(w http.ResponseWriter, r *http.Request, need uint64)
 		return nil
 	}
 	if keepsLevel(r) {
-		return cluster.AskBeforeRise(have, need)
+		return replica.AskBeforeRise(have, need)
 	}
 	if _, err := a.replica.Propose(ctx, consensus.NewRequestID(), state.RaiseLevel{Level: need}); err != nil {
 		return err

@@ -16,10 +16,10 @@ import (
 	"sluice/limiter/quota"
 	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
-	"sluice/node/consensus"
+	"sluice/node/base/logging"
+	"sluice/node/cluster/consensus"
+	"sluice/node/cluster/peer"
 	"sluice/node/limits/rates"
-	"sluice/node/logging"
-	"sluice/node/peer"
 	"sluice/node/settings"
 	"sluice/raftfsm/state"
 )

@@ -3,8 +3,8 @@ package admin
 import (
 	"net/http"
 
+	"sluice/authapi/billing/owner"
 	"sluice/authapi/operator"
-	"sluice/authapi/owner"
 	"sluice/authapi/web"
 	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"

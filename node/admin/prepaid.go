@@ -4,8 +4,8 @@ import (
 	"net/http"
 
 	"sluice/authapi"
+	"sluice/authapi/billing/prepaid"
 	"sluice/authapi/operator"
-	"sluice/authapi/prepaid"
 	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
 )

@@ -7,9 +7,9 @@ import (
 	"net/http"
 	"slices"
 
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
 	"sluice/node/adminapi"
-	"sluice/node/peer"
+	"sluice/node/cluster/peer"
 	"sluice/raftfsm/state"
 )
 

@@ -6,12 +6,12 @@ import (
 	"net/http"
 	"time"
 
-	"sluice/authapi/explain"
+	"sluice/authapi/operator/explain"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/limiter/quota"
-	"sluice/node/admin/internal/status"
+	"sluice/node/admin/status"
 	"sluice/node/adminapi"
 )
 

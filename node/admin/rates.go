@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi/explain"
+	"sluice/authapi/operator/explain"
 	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/node/admin/adminhttp"

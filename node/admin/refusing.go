@@ -5,7 +5,7 @@ import (
 	"context"
 	"slices"
 
-	"sluice/node/peer"
+	"sluice/node/cluster/peer"
 )
 
 const pathRefusing = "/v1/refusing"
@@ -19,7 +19,7 @@ func (a *Inquiry) serveRefusing(context.Context, string, struct{}) (refusingRepl
 	return refusingReply{Refuses: a.refuses()}, nil
 }
 
-// Refusing implements [sluice/authapi/explain.Nodes].
+// Refusing implements [sluice/authapi/operator/explain.Nodes].
 func (a *Inquiry) Refusing(ctx context.Context) (refusing []string) {
 	names := a.membership.NodeNames()
 	for _, reply := range peer.AskAll(ctx, a.network.Client(), a.membership.Members(), pathRefusing, struct{}{}, peer.MaxSmallBody, a.serveRefusing) {

@@ -3,8 +3,8 @@ package admin
 import (
 	"net/http"
 
+	"sluice/authapi/account/organization"
 	"sluice/authapi/operator"
-	"sluice/authapi/organization"
 	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
 )

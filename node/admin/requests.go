@@ -15,11 +15,11 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"sluice/authapi/explain"
-	"sluice/authapi/requestlog"
+	"sluice/authapi/operator/explain"
+	"sluice/authapi/traffic/requestlog"
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
-	"sluice/node/peer"
+	"sluice/node/cluster/peer"
 	"sluice/raftfsm/state"
 )
 

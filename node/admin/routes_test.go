@@ -10,8 +10,8 @@ import (
 
 	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
-	"sluice/node/privilege"
-	"sluice/node/trust"
+	"sluice/node/config/privilege"
+	"sluice/node/config/trust"
 )
 
 func TestRoutes_ServeEveryDeclaredCall(t *testing.T) {

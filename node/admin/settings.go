@@ -5,12 +5,12 @@ import (
 	"strconv"
 	"strings"
 
-	"sluice/authapi/textfile"
 	"sluice/authapi/web"
 	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
 	"sluice/node/config"
 	"sluice/node/settings"
+	"sluice/raftfsm/base/textfile"
 	"sluice/raftfsm/state"
 )
 

@@ -9,10 +9,10 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi/cluster"
-	"sluice/authapi/explain"
 	"sluice/authapi/operator"
+	"sluice/authapi/operator/explain"
 	"sluice/authapi/policy"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/node/adminapi"
@@ -57,7 +57,7 @@ func (a *Server) subjectOf(ctx context.Context, q adminapi.LimitsQuery) (s polic
 // subjectNamed searches for a text unless it is exact, like an id or an address.
 func (a *Server) subjectNamed(ctx context.Context, text string) (s policy.Subject, matches []explain.Match, err error) {
 	s, err = a.api.Operator.Subject(text)
-	isUserName := err == nil && s.Kind == cluster.KindUser && s.ID != text
+	isUserName := err == nil && s.Kind == replica.KindUser && s.ID != text
 	if !isUserName && !errors.Is(err, operator.ErrSubject) && !errors.Is(err, operator.ErrNoSubject) {
 		return s, nil, err
 	}

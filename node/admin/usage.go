@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"sluice/authapi"
-	"sluice/authapi/usage"
+	"sluice/authapi/billing/usage"
 	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
 )

@@ -1,9 +1,9 @@
 package adminapi
 
 import (
+	"sluice/authapi/billing/usage"
 	"sluice/authapi/edge"
 	"sluice/authapi/operator"
-	"sluice/authapi/usage"
 )
 
 // pageQuery holds the parameters that every searchable list takes.

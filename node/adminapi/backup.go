@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"sluice/authapi/operator"
-	"sluice/node/backupfile"
+	"sluice/raftfsm/backupfile"
 )
 
 // The calls that move a cluster's contents. A backup is a file of package backupfile. Exports and imports are lines of JSON.

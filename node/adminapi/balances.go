@@ -1,8 +1,8 @@
 package adminapi
 
 import (
+	"sluice/authapi/billing/prepaid"
 	"sluice/authapi/operator"
-	"sluice/authapi/prepaid"
 )
 
 // The calls about prepaid balances.

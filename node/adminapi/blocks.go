@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"sluice/authapi/operator"
-	"sluice/node/config/netname"
-	"sluice/node/logging"
+	"sluice/node/base/logging"
+	"sluice/node/base/netname"
 	"sluice/raftfsm/state"
 )
 

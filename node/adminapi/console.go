@@ -5,7 +5,7 @@ import (
 	"io"
 	"time"
 
-	"sluice/authapi/explain"
+	"sluice/authapi/operator/explain"
 )
 
 // The console's files and sessions.

@@ -1,9 +1,9 @@
 package adminapi
 
 import (
-	"sluice/authapi/keycheck"
+	"sluice/authapi/account/organization"
+	"sluice/authapi/check/keycheck"
 	"sluice/authapi/operator"
-	"sluice/authapi/organization"
 )
 
 // The calls about API keys. The wildcard {key} is a key's id, or the SHA-256 of the key in hexadecimal digits.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"sluice/authapi/explain"
+	"sluice/authapi/operator/explain"
 )
 
 // The calls about the counters of rate limits. GetLimits is ExplainLimits with subject, policy and route in the query.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/authapi/openapi"
+	"sluice/authapi/web/openapi"
 	"sluice/docs/docstest"
 )
 

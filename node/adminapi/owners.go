@@ -1,8 +1,8 @@
 package adminapi
 
 import (
+	"sluice/authapi/billing/owner"
 	"sluice/authapi/operator"
-	"sluice/authapi/owner"
 )
 
 // The calls about sellers and their customers.

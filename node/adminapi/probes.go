@@ -1,6 +1,6 @@
 package adminapi
 
-import "sluice/authapi/requestlog"
+import "sluice/authapi/traffic/requestlog"
 
 // The calls of `sluice probe`. They change nothing that is stored, and so work without a majority.
 var (

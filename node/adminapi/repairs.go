@@ -1,8 +1,8 @@
 package adminapi
 
 import (
+	"sluice/authapi/account/organization"
 	"sluice/authapi/operator"
-	"sluice/authapi/organization"
 )
 
 // The calls with which operators do what members can do, and delete accounts.

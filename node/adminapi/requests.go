@@ -3,7 +3,7 @@ package adminapi
 import (
 	"time"
 
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
 )
 
 // ListRequests returns the latest records of all nodes. Like the audit log, they have addresses but no secrets.

@@ -3,7 +3,7 @@ package adminapi
 import (
 	"time"
 
-	"sluice/authapi/effects"
+	"sluice/node/effects"
 )
 
 // The calls about the settings that change while the cluster runs.

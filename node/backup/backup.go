@@ -34,15 +34,16 @@ import (
 	"filippo.io/age"
 
 	"sluice/authapi"
+	"sluice/authapi/base/queue"
 	"sluice/authapi/web"
 	"sluice/limiter"
-	"sluice/node/backupfile"
+	"sluice/node/base/wait"
+	"sluice/node/cluster/consensus"
 	"sluice/node/config"
-	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/membership"
-	"sluice/node/wait"
 	"sluice/raftfsm"
+	"sluice/raftfsm/backupfile"
 	"sluice/raftfsm/state"
 )
 
@@ -203,7 +204,7 @@ func (sv *Service) backupHeader(h raftfsm.SnapshotHeader, at time.Time) backupfi
 
 // Stats are the figures of a node's backups.
 type Stats struct {
-	Readers    wait.Count    // backups and exports under way
+	Readers    queue.Count   // backups and exports under way
 	Age        time.Duration // of the newest scheduled backup
 	LastMillis int64         // its Unix time; 0 for none
 	Failures   uint64

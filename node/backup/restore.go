@@ -13,17 +13,17 @@ import (
 	"strings"
 	"time"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/operator"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
-	"sluice/node/backupfile"
-	"sluice/node/consensus"
+	"sluice/node/base/logging"
+	"sluice/node/cluster/consensus"
+	"sluice/node/cluster/peer"
 	"sluice/node/datadir"
-	"sluice/node/logging"
 	"sluice/node/membership"
-	"sluice/node/peer"
 	"sluice/raftfsm"
+	"sluice/raftfsm/backupfile"
 	"sluice/raftfsm/state"
 )
 
@@ -281,7 +281,7 @@ func (sv *Service) Restore(ctx context.Context, by operator.Operator, options Re
 	// The guard of the level would ask only after the leadership has moved.
 	have := sv.fsm.Level()
 	if options.KeepLevel && have >= state.Floor && have < contents.Level {
-		return nil, cluster.AskBeforeRise(have, contents.Level)
+		return nil, replica.AskBeforeRise(have, contents.Level)
 	}
 	if len(restored.DifferingSettings) > 0 {
 		sv.log.Warn("settings differ from those of the backup's node", "component", "backup", "settings", strings.Join(restored.DifferingSettings, ", "))

@@ -12,9 +12,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/limiter/durable"
-	"sluice/node/backupfile"
+	"sluice/limiter/base/durable"
 	"sluice/node/config"
+	"sluice/raftfsm/backupfile"
 )
 
 const (

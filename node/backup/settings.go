@@ -3,8 +3,8 @@ package backup
 import (
 	"slices"
 
-	"sluice/node/backupfile"
-	"sluice/node/peer"
+	"sluice/node/cluster/peer"
+	"sluice/raftfsm/backupfile"
 	"sluice/raftfsm/state"
 )
 

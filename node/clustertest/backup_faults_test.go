@@ -18,13 +18,13 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sluice/authapi/web"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node/adminapi"
+	"sluice/node/backup/recovery"
+	"sluice/node/base/tomlfile"
+	"sluice/node/cluster/consensus"
 	"sluice/node/config"
-	"sluice/node/consensus"
-	"sluice/node/membership/recovery"
 	"sluice/node/nodetest"
-	"sluice/node/tomlfile"
 	"sluice/raftfsm/state"
 )
 

@@ -6,9 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi/usage"
-	"sluice/limiter/longtest"
+	"sluice/authapi/billing/usage"
+	"sluice/limiter/base/longtest"
 	"sluice/node/adminapi"
+	"sluice/node/base/tomlfile"
 	"sluice/node/nodetest"
 	"sluice/node/secret"
 	"sluice/raftfsm/state"
@@ -49,7 +50,7 @@ func TestRestore_KeepsQuotasDebtsAndUsage_Long(t *testing.T) {
 
 func restoreQuotas(t *testing.T, nodes int) {
 	t.Parallel()
-	secret := nodetest.WithSecretsKey(secret.Secret(secret.New()))
+	secret := nodetest.WithSecretsKey(tomlfile.Secret(secret.New()))
 	source, target := nodetest.Start(t, 2, secret), nodetest.Start(t, nodes, secret).Members[0]
 	for _, m := range append(source.Members, target) {
 		nodetest.WaitFor(t, "the level of quotas", func() error {

@@ -13,18 +13,18 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
-	"sluice/node/backupfile"
+	"sluice/limiter/base/longtest"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/nodetest"
 	"sluice/node/secret"
-	"sluice/node/tomlfile"
+	"sluice/raftfsm/backupfile"
 )
 
 func TestRestore_IntoAnotherCluster_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	key := secret.Secret(secret.New())
+	key := tomlfile.Secret(secret.New())
 	source := nodetest.Start(t, 1, nodetest.WithSecretsKey(key))
 	anna := nodetest.SignUp(t, source.Members[0], "anna")
 	var apiKey struct{ Key, ID string }

@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
-	"sluice/node/backupfile"
+	"sluice/limiter/base/longtest"
 	"sluice/node/config"
 	"sluice/node/nodetest"
+	"sluice/raftfsm/backupfile"
 )
 
 func namesIn(t *testing.T, dir string) (names []string) {

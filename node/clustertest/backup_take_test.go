@@ -10,10 +10,10 @@ import (
 	"testing"
 
 	"sluice/authapi/web"
-	"sluice/limiter/longtest"
-	"sluice/node/backupfile"
+	"sluice/limiter/base/longtest"
 	"sluice/node/config"
 	"sluice/node/nodetest"
+	"sluice/raftfsm/backupfile"
 )
 
 // keyFile writes a new backup key.

@@ -15,11 +15,12 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sluice/authapi/web"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node"
 	"sluice/node/adminapi"
+	"sluice/node/base/tomlfile"
+	"sluice/node/cluster/consensus"
 	"sluice/node/config"
-	"sluice/node/consensus"
 	"sluice/node/nodetest"
 	"sluice/node/secret"
 	"sluice/raftfsm/logstore"
@@ -55,7 +56,7 @@ func (l hookedLog) StoreLogs(entries []*raft.Log) error {
 	return store()
 }
 
-var sharedKey = secret.Secret(secret.New())
+var sharedKey = tomlfile.Secret(secret.New())
 
 func startHooked(t *testing.T, members int, level uint64, changes ...func(*config.Config)) *hookedCluster {
 	c := &hookedCluster{t: t, spaces: nodetest.NewSpaces(members + 1)}

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node"
 	"sluice/node/config"
 	"sluice/node/nodetest"

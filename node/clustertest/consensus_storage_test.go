@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
-	"sluice/node/consensus"
+	"sluice/limiter/base/longtest"
+	"sluice/node/cluster/consensus"
 	"sluice/node/nodetest"
 	"sluice/raftfsm/state"
 )

@@ -13,13 +13,13 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"sluice/authapi/cluster"
-	"sluice/limiter/longtest"
+	"sluice/authapi/replica"
+	"sluice/limiter/base/longtest"
 	"sluice/limiter/quota"
 	"sluice/node"
+	"sluice/node/backup/recovery"
+	"sluice/node/cluster/consensus"
 	"sluice/node/config"
-	"sluice/node/consensus"
-	"sluice/node/membership/recovery"
 	"sluice/node/nodetest"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
@@ -97,9 +97,9 @@ func checkpoint(t *testing.T, n *node.Node) {
 	}
 }
 
-func contentsCheck(n *node.Node) cluster.HealthCheck {
+func contentsCheck(n *node.Node) replica.HealthCheck {
 	checks := n.Health()
-	return checks[slices.IndexFunc(checks, func(c cluster.HealthCheck) bool { return c.Name == "contents" })]
+	return checks[slices.IndexFunc(checks, func(c replica.HealthCheck) bool { return c.Name == "contents" })]
 }
 
 func waitDiverged(t *testing.T, n *node.Node) {

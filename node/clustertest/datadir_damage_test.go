@@ -12,12 +12,12 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/datadir"
 	"sluice/node/nodetest"
-	"sluice/node/tomlfile"
 )
 
 const (

@@ -10,12 +10,12 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node/adminapi"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/config/routes"
 	"sluice/node/nodetest"
-	"sluice/node/tomlfile"
 )
 
 func TestLeave_ForceSparesANodeWithSlowAnswers_Long(t *testing.T) {

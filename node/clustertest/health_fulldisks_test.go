@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"testing"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node/config"
 	"sluice/node/nodetest"
 )

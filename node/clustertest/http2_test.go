@@ -21,8 +21,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"sluice/authapi/usage"
-	"sluice/limiter/longtest"
+	"sluice/authapi/billing/usage"
+	"sluice/limiter/base/longtest"
 	"sluice/node/config"
 	"sluice/node/nodetest"
 )

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi/usage"
+	"sluice/authapi/billing/usage"
 	"sluice/node/nodetest"
 	"sluice/raftfsm/state"
 )

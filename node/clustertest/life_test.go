@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node/limits/quotas"
 	"sluice/node/nodetest"
 )

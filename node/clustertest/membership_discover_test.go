@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/nodetest"
 	"sluice/node/nodetest/dnstest"
-	"sluice/node/tomlfile"
 )
 
 // srvOf is the targets that lead to members, under a name for each.

@@ -9,8 +9,9 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/nodetest"
 	"sluice/node/nodetest/dnstest"
@@ -149,7 +150,7 @@ func TestJoin_OtherKey(t *testing.T) {
 	t.Parallel()
 	c := nodetest.New(t, 1, nodetest.WithConfig(func(i int, cfg *config.Config) {
 		if i == 1 {
-			cfg.Secrets.Key = secret.Secret(secret.New())
+			cfg.Secrets.Key = tomlfile.Secret(secret.New())
 		}
 	}))
 	c.Start(0)

@@ -9,11 +9,11 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node/adminapi"
+	"sluice/node/backup/recovery"
 	"sluice/node/config"
 	"sluice/node/membership"
-	"sluice/node/membership/recovery"
 	"sluice/node/nodetest"
 	"sluice/node/nodetest/dnstest"
 )

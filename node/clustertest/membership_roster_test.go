@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/nodetest"
-	"sluice/node/tomlfile"
 )
 
 func TestRoster_SilentNodeLosesItsShareAndGetsItBack_Long(t *testing.T) {

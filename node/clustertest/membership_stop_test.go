@@ -12,13 +12,13 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node"
 	"sluice/node/adminapi"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/datadir"
 	"sluice/node/nodetest"
-	"sluice/node/tomlfile"
 	"sluice/raftfsm/state"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node/adminapi"
 	"sluice/node/nodetest"
 )

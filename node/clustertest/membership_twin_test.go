@@ -10,12 +10,12 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
-	"sluice/node/clustertime"
-	"sluice/node/consensus"
+	"sluice/limiter/base/longtest"
+	"sluice/node/cluster/clustertime"
+	"sluice/node/cluster/consensus"
+	"sluice/node/cluster/peer"
 	"sluice/node/membership"
 	"sluice/node/nodetest"
-	"sluice/node/peer"
 	"sluice/node/secret"
 )
 

@@ -6,12 +6,12 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node/adminapi"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/membership"
 	"sluice/node/nodetest"
-	"sluice/node/tomlfile"
 )
 
 func roleOf(s adminapi.ClusterStatus, id string) string {

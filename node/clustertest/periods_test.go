@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi/usage"
+	"sluice/authapi/billing/usage"
 	"sluice/node/nodetest"
 )
 

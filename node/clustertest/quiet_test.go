@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/limiter/quota"
 	"sluice/node/nodetest"
 )

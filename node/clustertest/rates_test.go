@@ -16,13 +16,13 @@ import (
 	"time"
 
 	"sluice/authapi/operator"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node/adminapi"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
+	"sluice/node/config/privilege"
 	"sluice/node/nodetest"
-	"sluice/node/privilege"
 	"sluice/node/secret"
-	"sluice/node/tomlfile"
 )
 
 // daily gives each address 6 requests in a sliding day, so that no window ends during a test.

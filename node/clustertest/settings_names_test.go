@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi/effects"
-	"sluice/authapi/explain"
-	"sluice/limiter/longtest"
+	"sluice/authapi/operator/explain"
+	"sluice/limiter/base/longtest"
 	"sluice/node/adminapi"
 	"sluice/node/config"
+	"sluice/node/effects"
 	"sluice/node/nodetest"
 )
 

@@ -14,11 +14,11 @@ import (
 
 	"sluice/authapi/operator"
 	"sluice/authapi/web"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node/adminapi"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/nodetest"
-	"sluice/node/tomlfile"
 )
 
 // settingsCall is one call about settings.

@@ -19,7 +19,7 @@ import (
 	"sluice/node/adminapi"
 	"sluice/node/config"
 	"sluice/node/nodetest"
-	"sluice/node/webhook"
+	"sluice/node/report/webhook"
 	"sluice/raftfsm/state"
 )
 

@@ -15,14 +15,14 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi/explain"
-	"sluice/authapi/requestlog"
+	"sluice/authapi/operator/explain"
+	"sluice/authapi/traffic/requestlog"
 	"sluice/limiter"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node/adminapi"
+	"sluice/node/cluster/peer"
 	"sluice/node/config"
 	"sluice/node/nodetest"
-	"sluice/node/peer"
 )
 
 var histories = flag.Uint64("histories", 1, "how many seeds TestWhy_Histories_Long plays")

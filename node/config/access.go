@@ -10,9 +10,9 @@ import (
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
+	"sluice/node/base/finding"
+	"sluice/node/base/logging"
 	"sluice/node/config/routes"
-	"sluice/node/internal/finding"
-	"sluice/node/logging"
 )
 
 // This file checks the settings that say whose tokens a route takes: an issuer's routes, and a rule's require.

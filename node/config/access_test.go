@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"sluice/authapi/policy"
-	"sluice/node/internal/finding"
+	"sluice/node/base/finding"
 )
 
 const (

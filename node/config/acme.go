@@ -10,8 +10,8 @@ import (
 	"golang.org/x/net/idna"
 
 	"sluice/authapi/web"
-	"sluice/node/config/netname"
-	"sluice/node/logging"
+	"sluice/node/base/logging"
+	"sluice/node/base/netname"
 	"sluice/node/secret"
 )
 

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/node/config/netname"
+	"sluice/node/base/netname"
 )
 
 func TestWithPort(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/node/config/netname"
+	"sluice/node/base/netname"
 	"sluice/node/secret"
 )
 

@@ -10,15 +10,15 @@ import (
 	"time"
 
 	"sluice/authapi"
-	"sluice/authapi/edge/identity"
-	"sluice/authapi/grpcapi"
-	"sluice/authapi/usage/meter"
+	"sluice/authapi/check/grpcapi"
+	"sluice/authapi/traffic/meter"
+	"sluice/authapi/web/identity"
 	"sluice/limiter"
 	"sluice/limiter/calendar"
-	"sluice/node/peer"
+	"sluice/node/base/tomlfile"
+	"sluice/node/cluster/peer"
+	"sluice/node/report/tracing"
 	"sluice/node/secret"
-	"sluice/node/tomlfile"
-	"sluice/node/tracing"
 )
 
 // oneOfEach has one entry in every list and table, so that each setting has a place. Its windows are calendar windows, because

@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"sluice/authapi"
-	"sluice/authapi/account/password"
 	"sluice/authapi/apiconfig"
 	"sluice/authapi/credential"
-	"sluice/node/internal/finding"
-	"sluice/node/issuers"
-	"sluice/node/logging"
-	"sluice/node/tomlfile"
+	"sluice/authapi/password"
+	"sluice/node/base/finding"
+	"sluice/node/base/logging"
+	"sluice/node/base/tomlfile"
+	"sluice/node/config/issuers"
 	"sluice/raftfsm/state"
 )
 

@@ -7,8 +7,8 @@ import (
 
 	"filippo.io/age"
 
-	"sluice/node/backupfile"
-	"sluice/node/tomlfile"
+	"sluice/node/base/tomlfile"
+	"sluice/raftfsm/backupfile"
 )
 
 // BackupConfig sets the schedule and the encryption keys of this node's backups.

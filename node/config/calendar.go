@@ -2,7 +2,7 @@ package config
 
 import (
 	"sluice/limiter/calendar"
-	"sluice/node/logging"
+	"sluice/node/base/logging"
 )
 
 func (r RuleConfig) calendar() (calendar.Window, *calendar.Error) {

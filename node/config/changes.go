@@ -10,8 +10,8 @@ import (
 
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
+	"sluice/node/base/finding"
 	"sluice/node/config/routes"
-	"sluice/node/internal/finding"
 	"sluice/raftfsm/state"
 )
 

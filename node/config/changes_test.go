@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/node/internal/finding"
+	"sluice/node/base/finding"
 )
 
 const (

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"slices"
 
+	"sluice/node/base/finding"
 	"sluice/node/config/routes"
+	"sluice/node/config/trust"
 	"sluice/node/datadir"
-	"sluice/node/internal/finding"
-	"sluice/node/trust"
-	"sluice/node/webhook"
+	"sluice/node/report/webhook"
 )
 
 // This file has the list of checks, but for those of leaks.go. The start, a reload, `config check`, `settings diff` and `apply`, settings_file and the console

@@ -7,7 +7,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"sluice/node/internal/finding"
+	"sluice/node/base/finding"
 )
 
 func TestAbridged_CountsTheRestOfEachCheck(t *testing.T) {

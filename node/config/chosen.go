@@ -11,10 +11,10 @@ import (
 	"sluice/authapi/edge"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
+	"sluice/node/base/finding"
+	"sluice/node/base/logging"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config/routes"
-	"sluice/node/internal/finding"
-	"sluice/node/logging"
-	"sluice/node/tomlfile"
 )
 
 // This file checks the policies that count or select by a value that the caller chooses, such as the host or a header.

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"sluice/node/consensus"
-	"sluice/node/gossip"
-	"sluice/node/peer"
+	"sluice/node/base/tomlfile"
+	"sluice/node/cluster/consensus"
+	"sluice/node/cluster/gossip"
+	"sluice/node/cluster/peer"
 	"sluice/node/secret"
-	"sluice/node/tomlfile"
 )
 
 // These sections are declared, with their defaults, by the packages that use them.

@@ -16,10 +16,10 @@ import (
 	"github.com/pelletier/go-toml/v2"
 
 	"sluice/authapi/account/oauth"
-	"sluice/node/config/netname"
+	"sluice/node/base/netname"
+	"sluice/node/base/tomlfile"
+	"sluice/node/config/trust"
 	"sluice/node/secret"
-	"sluice/node/tomlfile"
-	"sluice/node/trust"
 )
 
 const examplePath = "reference.toml"
@@ -108,7 +108,7 @@ func TestExample_DecodesStrictlyWithEverySetting(t *testing.T) {
 	if len(missing) > 0 {
 		t.Errorf("settings without a line in reference.toml: %s", strings.Join(missing, ", "))
 	}
-	cfg.Secrets = trust.SecretsConfig{Cluster: secret.Secret(secret.New()), Key: secret.Secret(secret.New())}
+	cfg.Secrets = trust.SecretsConfig{Cluster: tomlfile.Secret(secret.New()), Key: tomlfile.Secret(secret.New())}
 	cfg.InitialMembers, cfg.Peer.Advertise = []string{"10.0.0.1:7100"}, "10.0.0.1:7100"
 	acme := cfg.OAuth.Providers["acme"]
 	acme.ClientSecretFile = write(t, "the secret of a client\n") // there is none where the example says

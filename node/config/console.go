@@ -4,9 +4,9 @@ import (
 	"fmt"
 
 	"sluice/authapi"
-	"sluice/node/config/netname"
+	"sluice/node/base/logging"
+	"sluice/node/base/netname"
 	"sluice/node/config/routes"
-	"sluice/node/logging"
 )
 
 // ConsoleConfig says where users get the console. Operators always get it on their own listener.

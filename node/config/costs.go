@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"sluice/authapi"
+	"sluice/node/base/finding"
 	"sluice/node/config/routes"
-	"sluice/node/internal/finding"
 )
 
 // CheckCosts returns a *ConfigError if a route costs more than one of its limits can ever admit. It is not part of Validate,

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"sluice/node/base/tomlfile"
 	"sluice/node/config/routes"
-	"sluice/node/tomlfile"
 )
 
 // This file compares a configuration with the defaults that keep strangers out. Only `sluice config check` prints the results, because

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/node/config/netname"
-	"sluice/node/tomlfile"
+	"sluice/node/base/netname"
+	"sluice/node/base/tomlfile"
 )
 
 // Backups keep these digests. If a release lists the same values in another way, a restore of an older backup names a false difference.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"sluice/node/tomlfile"
-	"sluice/node/trust"
+	"sluice/node/base/tomlfile"
+	"sluice/node/config/trust"
 )
 
 // uncomparedKeys are the settings and tables that have no digest.

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"sluice/authapi/apiconfig"
-	"sluice/authapi/effects"
 	"sluice/node/adminapi"
 	"sluice/node/config/routes"
+	"sluice/node/effects"
 )
 
 // This file gives the settings to package effects, and prepares a short preview of a change.

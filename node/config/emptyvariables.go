@@ -5,9 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/node/internal/finding"
-	"sluice/node/secret"
-	"sluice/node/tomlfile"
+	"sluice/node/base/finding"
+	"sluice/node/base/tomlfile"
 )
 
 // This file decides what an empty environment variable does. Compose and shells pass one if a ${NAME} is not set, so it must not
@@ -42,5 +41,5 @@ func (c *Config) protects(key string, typ reflect.Type) bool {
 	}
 	isPath := false
 	c.eachPath(func(other string, _ *string) { isPath = isPath || other == key })
-	return isPath || typ.Kind() == reflect.Slice || typ == reflect.TypeFor[secret.Secret]()
+	return isPath || typ.Kind() == reflect.Slice || typ == reflect.TypeFor[tomlfile.Secret]()
 }

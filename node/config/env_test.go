@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/node/tomlfile"
+	"sluice/node/base/tomlfile"
 )
 
 func TestLoadConfig_Environment(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/node/internal/finding"
+	"sluice/node/base/finding"
 )
 
 // This file names the valid settings that trust more than their author is likely to mean.

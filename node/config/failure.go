@@ -8,8 +8,8 @@ import (
 
 	"sluice/authapi/policy"
 	"sluice/limiter"
-	"sluice/node/internal/finding"
-	"sluice/node/tomlfile"
+	"sluice/node/base/finding"
+	"sluice/node/base/tomlfile"
 )
 
 // maxRestoreSharesAfter is the longest window of a rate.

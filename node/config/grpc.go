@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"sluice/authapi/policy"
-	"sluice/node/logging"
+	"sluice/node/base/logging"
 )
 
 // GubernatorConfig is the listener for Gubernator's clients that speak HTTP and have no key.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/node/base/tomlfile"
 	"sluice/node/secret"
 )
 
@@ -47,7 +48,7 @@ unlimited = true
 	if err != nil || len(limits.Descriptors) != 2 || limits.Descriptors[0].Entries[1].Value != "/api/*" || !limits.Descriptors[1].Unlimited {
 		t.Errorf("descriptors %+v, %v", limits.Descriptors, err)
 	}
-	cfg.GRPC.Token = secret.Secret(secret.New())
+	cfg.GRPC.Token = tomlfile.Secret(secret.New())
 	var shown strings.Builder
 	if err := cfg.Show(&shown); err != nil || strings.Contains(shown.String(), string(cfg.GRPC.Token)) || !strings.Contains(shown.String(), "[grpc]") {
 		t.Errorf("%v; the token, or nothing of it, is in\n%s", err, shown.String())

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"strings"
 
-	"sluice/authapi/edge/identity"
-	"sluice/node/logging"
+	"sluice/authapi/web/identity"
+	"sluice/node/base/logging"
 )
 
 // IdentityHeadersConfig names the identity headers of the forward-auth check and of gateway routes. Fields that are set override

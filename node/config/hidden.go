@@ -10,11 +10,11 @@ import (
 	"strings"
 
 	"sluice/node/adminapi"
+	"sluice/node/base/finding"
+	"sluice/node/base/tomlfile"
+	"sluice/node/config/issuers"
 	"sluice/node/config/routes"
 	"sluice/node/datadir"
-	"sluice/node/internal/finding"
-	"sluice/node/issuers"
-	"sluice/node/tomlfile"
 )
 
 // HiddenBy returns the sections that c sets in vain, because the live settings replace them with other values.

@@ -10,10 +10,10 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apiconfig"
 	"sluice/authapi/web"
-	"sluice/node/config/netname"
+	"sluice/node/base/finding"
+	"sluice/node/base/netname"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config/routes"
-	"sluice/node/internal/finding"
-	"sluice/node/tomlfile"
 )
 
 // HTTPConfig is the public listener.

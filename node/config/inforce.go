@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/node/base/tomlfile"
 	"sluice/node/config/routes"
-	"sluice/node/tomlfile"
 )
 
 // shownLimits are written even if they are the defaults, because most edits are about them.

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"sluice/authapi/issuer"
-	"sluice/node/issuers"
-	"sluice/node/tomlfile"
+	"sluice/node/base/tomlfile"
+	"sluice/node/config/issuers"
 )
 
 func issuerKey(i int) string { return fmt.Sprintf("auth.issuers[%d]", i) }

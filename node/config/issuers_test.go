@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/node/issuers"
+	"sluice/node/config/issuers"
 )
 
 func TestIssuers_Problems(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
-	"sluice/node/tomlfile"
+	"sluice/node/base/tomlfile"
 	"sluice/raftfsm/state"
 )
 

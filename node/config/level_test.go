@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"testing"
 
-	"sluice/node/tomlfile"
+	"sluice/node/base/tomlfile"
 	"sluice/raftfsm/state"
 )
 

@@ -12,11 +12,11 @@ import (
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/limiter"
-	"sluice/node/config/netname"
+	"sluice/node/base/logging"
+	"sluice/node/base/netname"
+	"sluice/node/base/tomlfile"
+	"sluice/node/cluster/timeouts"
 	"sluice/node/config/routes"
-	"sluice/node/logging"
-	"sluice/node/timeouts"
-	"sluice/node/tomlfile"
 )
 
 // LimitsConfig holds the policies by layer and the settings of the ledger and of quotas.

@@ -13,13 +13,13 @@ import (
 	"unicode"
 
 	"sluice/authapi/policy/route"
-	"sluice/authapi/textfile"
-	"sluice/node/config/netname"
+	"sluice/node/base/finding"
+	"sluice/node/base/logging"
+	"sluice/node/base/netname"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config/routes"
-	"sluice/node/internal/finding"
-	"sluice/node/logging"
-	"sluice/node/tomlfile"
-	"sluice/node/webhook"
+	"sluice/node/report/webhook"
+	"sluice/raftfsm/base/textfile"
 	"sluice/raftfsm/state"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // literalsText has a right value for every setting that is compared with something. « and » enclose the part that the test replaces.

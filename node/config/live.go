@@ -12,8 +12,8 @@ import (
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config/routes"
-	"sluice/node/tomlfile"
 	"sluice/raftfsm/state"
 )
 

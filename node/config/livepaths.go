@@ -5,7 +5,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"sluice/node/internal/finding"
+	"sluice/node/base/finding"
 	"sluice/raftfsm/state"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/node/tomlfile"
+	"sluice/node/base/tomlfile"
 )
 
 // The tests in this file walk all live settings, and name the place that lacks a new one.

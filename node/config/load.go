@@ -14,11 +14,10 @@ import (
 
 	"sluice/authapi/account/oauth"
 	"sluice/authapi/web"
-	"sluice/limiter/durable"
-	"sluice/node/config/netname"
+	"sluice/limiter/base/durable"
+	"sluice/node/base/netname"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config/routes"
-	"sluice/node/secret"
-	"sluice/node/tomlfile"
 	"sluice/raftfsm/state"
 )
 
@@ -311,7 +310,7 @@ func (c *Config) override(environ []string) []tomlfile.Problem {
 	// A secret from the environment overrides the configuration file, even if one is a value and the other a path.
 	type pair struct {
 		value, file string
-		clearValue  *secret.Secret
+		clearValue  *tomlfile.Secret
 		clearFile   *string
 	}
 	pairs := []pair{

@@ -7,8 +7,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"sluice/node/accesslog"
-	"sluice/node/logging"
+	"sluice/node/base/logging"
+	"sluice/node/report/accesslog"
 )
 
 // LogConfig configures the log on standard error.

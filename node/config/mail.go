@@ -11,13 +11,13 @@ import (
 	"unicode"
 
 	"sluice/authapi/apiconfig"
-	"sluice/authapi/console"
-	"sluice/authapi/textfile"
-	"sluice/authapi/web"
-	"sluice/node/config/netname"
+	"sluice/authapi/web/console"
+	"sluice/node/base/finding"
+	"sluice/node/base/netname"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config/routes"
-	"sluice/node/internal/finding"
 	"sluice/node/secret"
+	"sluice/raftfsm/base/textfile"
 )
 
 // MailConfig says how the node sends mail to users.
@@ -35,7 +35,7 @@ var defaultMail = MailConfig{ClientLimit: 100}
 
 // shownURL returns URL without its user. Postmark's user is a token that can also read the sent mail.
 func (c MailConfig) shownURL() string {
-	return apiconfig.Mail{URL: c.URL}.MaskedURL(secret.Secret(c.URL).String())
+	return apiconfig.Mail{URL: c.URL}.MaskedURL(tomlfile.Secret(c.URL).String())
 }
 
 // findings returns the warnings about credentials that may work nevertheless.
@@ -186,7 +186,7 @@ func (v *validator) mailLink() {
 		v.fail("mail.link", "must have no fragment, because Sluice adds #kind=…&code=…")
 	case problem != "":
 		v.fail("mail.link", "%s", problem)
-	case !web.IsASCII(link) || strings.ContainsFunc(link, unicode.IsSpace):
+	case !textfile.IsASCII(link) || strings.ContainsFunc(link, unicode.IsSpace):
 		v.fail("mail.link", "must be in ASCII without spaces, or mail programs cut it: percent-encode the other characters")
 	}
 }

@@ -3,7 +3,7 @@ package config
 import (
 	"time"
 
-	"sluice/node/tomlfile"
+	"sluice/node/base/tomlfile"
 )
 
 // MembershipConfig says who votes, and when the leader removes a member by itself.

@@ -7,10 +7,10 @@ import (
 	"strings"
 
 	"sluice/authapi/policy"
+	"sluice/node/base/finding"
+	"sluice/node/base/logging"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config/routes"
-	"sluice/node/internal/finding"
-	"sluice/node/logging"
-	"sluice/node/tomlfile"
 )
 
 // This file finds misspelled methods. Their requests would skip the rule or the policy that is meant for them.

@@ -1,6 +1,6 @@
 package config
 
-import "sluice/node/internal/finding"
+import "sluice/node/base/finding"
 
 // This file gives the tests the messages of single checks.
 

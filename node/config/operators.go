@@ -4,8 +4,8 @@ import (
 	"net"
 	"runtime"
 
-	"sluice/node/config/netname"
-	"sluice/node/internal/finding"
+	"sluice/node/base/finding"
+	"sluice/node/base/netname"
 )
 
 // RestrictsLocalOperators reports whether restrict_local_operators is in force. Only Linux tells who has opened a TCP connection.

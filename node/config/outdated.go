@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"sluice/node/adminapi"
-	"sluice/node/internal/finding"
+	"sluice/node/base/finding"
 )
 
 // Copy is the version of the live settings that a document was copied from, or as which it was last applied.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/node/config/netname"
-	"sluice/node/internal/finding"
+	"sluice/node/base/finding"
+	"sluice/node/base/netname"
 	"sluice/node/secret"
 )
 

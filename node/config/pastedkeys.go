@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"sluice/authapi/issuer"
-	"sluice/node/logging"
+	"sluice/node/base/logging"
 )
 
 // pastedKeyFindings names each key in a jwks that verifies no token.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/node/tomlfile"
+	"sluice/node/base/tomlfile"
 )
 
 // readNames are the last parts of the settings whose files a node only reads.

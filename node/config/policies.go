@@ -10,9 +10,9 @@ import (
 	"strings"
 
 	"sluice/authapi/policy"
+	"sluice/node/base/logging"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config/routes"
-	"sluice/node/logging"
-	"sluice/node/tomlfile"
 )
 
 // PolicyConfig is one [[limits.policies]] entry: a limit on top of the layers' own.

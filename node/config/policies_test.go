@@ -11,7 +11,7 @@ import (
 
 	"sluice/authapi/policy"
 	"sluice/limiter"
-	"sluice/node/tomlfile"
+	"sluice/node/base/tomlfile"
 )
 
 // manyPolicies are policies that all count the same requests, five lines each.

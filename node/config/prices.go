@@ -10,9 +10,9 @@ import (
 	"sluice/authapi/policy/advice"
 	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
+	"sluice/node/base/finding"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config/routes"
-	"sluice/node/internal/finding"
-	"sluice/node/tomlfile"
 )
 
 // PriceConfig is one row of a policy's prices. What it leaves out comes from the policy.

@@ -11,7 +11,7 @@ import (
 	"sluice/node/config/routes"
 	"sluice/raftfsm/state"
 
-	"sluice/node/internal/finding"
+	"sluice/node/base/finding"
 )
 
 const (

@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"sluice/authapi/policy/price"
-	"sluice/authapi/textfile"
-	"sluice/node/tomlfile"
+	"sluice/node/base/tomlfile"
+	"sluice/raftfsm/base/textfile"
 )
 
 // This file words the refusals of prices. People copy prices in dollars, and the nearest valid value would be a millionth of the

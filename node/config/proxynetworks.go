@@ -5,9 +5,9 @@ import (
 	"net/netip"
 	"slices"
 
-	"sluice/node/config/netname"
+	"sluice/node/base/finding"
+	"sluice/node/base/netname"
 	"sluice/node/config/routes"
-	"sluice/node/internal/finding"
 )
 
 // proxyNetworkFindings names the routes whose allowed_networks overlap trusted_proxies. Not every request shows that it comes from a proxy.

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"regexp"
 
+	"sluice/node/base/finding"
+	"sluice/node/base/logging"
 	"sluice/node/config/routes"
-	"sluice/node/internal/finding"
-	"sluice/node/logging"
 )
 
 // KeyCeilingConfig names the keys whose own limit may be above their plan.

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"sluice/authapi/policy"
+	"sluice/node/base/finding"
 	"sluice/node/config/routes"
-	"sluice/node/internal/finding"
 )
 
 // This file has the checks of limits that count other callers than their author expects.

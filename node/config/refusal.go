@@ -3,7 +3,7 @@ package config
 import (
 	"slices"
 
-	"sluice/node/tomlfile"
+	"sluice/node/base/tomlfile"
 )
 
 // RefusedError lists the findings for which new settings are refused, with their places.

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/node/internal/finding"
-	"sluice/node/tomlfile"
+	"sluice/node/base/finding"
+	"sluice/node/base/tomlfile"
 )
 
 // This file names what a change of the live settings takes away. Each version replaces the whole previous one, so a file that leaves

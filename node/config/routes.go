@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"sluice/authapi/policy"
+	"sluice/node/base/logging"
 	"sluice/node/config/routes"
-	"sluice/node/logging"
 )
 
 // ScopesConfig lists the application's resources. Scopes may name these and Sluice's own.

@@ -9,11 +9,11 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/node/backupfile"
+	"sluice/node/base/finding"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config/routes"
-	"sluice/node/internal/finding"
-	"sluice/node/secret"
-	"sluice/node/webhook"
+	"sluice/node/report/webhook"
+	"sluice/raftfsm/backupfile"
 )
 
 // secretFileFindings names the files with secrets that every user of the machine can read.
@@ -34,7 +34,7 @@ func (c *Config) secretFileFindings() (found []Finding) {
 	for i, token := range c.Admin.Tokens {
 		files[fmt.Sprintf("admin.tokens[%d].file", i)] = token.File
 	}
-	values := map[string]secret.Secret{
+	values := map[string]tomlfile.Secret{
 		"secrets.cluster": c.Secrets.Cluster, "secrets.key": c.Secrets.Key, "secrets.previous_key": c.Secrets.PreviousKey,
 		"admin.token": c.Admin.Token, "admin.read_token": c.Admin.ReadToken, "grpc.token": c.GRPC.Token,
 		"secrets.previous_cluster": c.Secrets.PreviousCluster,

@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"sluice/authapi/policy"
-	"sluice/node/internal/finding"
-	"sluice/node/logging"
-	"sluice/node/tomlfile"
+	"sluice/node/base/finding"
+	"sluice/node/base/logging"
+	"sluice/node/base/tomlfile"
 )
 
 // This file checks scopes.self_service.

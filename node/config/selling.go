@@ -8,8 +8,8 @@ import (
 
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/advice"
+	"sluice/node/base/finding"
 	"sluice/node/config/routes"
-	"sluice/node/internal/finding"
 )
 
 // This file has the checks of what a seller's customers get, apart from prices.

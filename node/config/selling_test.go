@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/node/internal/finding"
+	"sluice/node/base/finding"
 	"sluice/raftfsm/state"
 )
 

@@ -10,28 +10,27 @@ import (
 	"github.com/pelletier/go-toml/v2"
 
 	"sluice/authapi/policy/route"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config/routes"
-	"sluice/node/secret"
-	"sluice/node/tomlfile"
 )
 
 // Show writes the configuration as TOML, secrets masked. What it writes can be read again except for the secrets that were set as
 // values.
 func (c Config) Show(w io.Writer) error {
 	// go-toml writes a text type as its bytes, whatever its MarshalText says.
-	for _, hidden := range []*secret.Secret{&c.Secrets.Cluster, &c.Secrets.PreviousCluster, &c.Secrets.Key, &c.Secrets.PreviousKey, &c.Admin.Token, &c.Admin.ReadToken, &c.GRPC.Token} {
-		*hidden = secret.Secret(hidden.String())
+	for _, hidden := range []*tomlfile.Secret{&c.Secrets.Cluster, &c.Secrets.PreviousCluster, &c.Secrets.Key, &c.Secrets.PreviousKey, &c.Admin.Token, &c.Admin.ReadToken, &c.GRPC.Token} {
+		*hidden = tomlfile.Secret(hidden.String())
 	}
 	c.OAuth.Providers = maps.Clone(c.OAuth.Providers) // the caller's keep their secrets
 	for _, p := range c.OAuth.All() {
-		p.ClientSecret = secret.Secret(p.ClientSecret.String())
+		p.ClientSecret = tomlfile.Secret(p.ClientSecret.String())
 		p.Put()
 	}
 	c.Mail.URL = c.Mail.shownURL()
 	c.Webhooks = slices.Clone(c.Webhooks)
 	for i, e := range c.Webhooks {
 		if shown := e.ShownURL(); shown != e.URL {
-			c.Webhooks[i].URL = shown + "?" + secret.Secret(e.URL).String()
+			c.Webhooks[i].URL = shown + "?" + tomlfile.Secret(e.URL).String()
 		}
 	}
 	for _, s := range c.impliedSettings() {

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"sluice/node/base/finding"
 	"sluice/node/config/routes"
-	"sluice/node/internal/finding"
 )
 
 // stickyFindings says what share of a sticky route's callers a changed list of upstreams moves.

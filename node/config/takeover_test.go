@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/node/internal/finding"
+	"sluice/node/base/finding"
 )
 
 const takeoverTitle = "a new route takes paths from another"

@@ -6,12 +6,11 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"sluice/node/accesslog"
-	"sluice/node/config/netname"
-	"sluice/node/logging"
-	"sluice/node/secret"
-	"sluice/node/tomlfile"
-	"sluice/node/webhook"
+	"sluice/node/base/logging"
+	"sluice/node/base/netname"
+	"sluice/node/base/tomlfile"
+	"sluice/node/report/accesslog"
+	"sluice/node/report/webhook"
 )
 
 // pathProblem returns what is wrong with a path that was meant for a shell, "" for nothing.
@@ -19,7 +18,7 @@ func pathProblem(path string) string {
 	first, _ := utf8.DecodeRuneInString(path)
 	switch {
 	case path == "":
-	case strings.ContainsRune(secret.Quotes, first):
+	case strings.ContainsRune(tomlfile.Quotes, first):
 		return "it begins with a quote, which would be a part of the name: take the quotes out"
 	case first == '~':
 		return "~ stands for a home directory only in a shell: write the whole path"

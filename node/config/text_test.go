@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/node/tomlfile"
+	"sluice/node/base/tomlfile"
 )
 
 // A configuration is read however an editor saves it, and a problem in it is told in the words of whoever wrote it.

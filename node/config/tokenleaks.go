@@ -9,10 +9,10 @@ import (
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
+	"sluice/node/base/finding"
+	"sluice/node/base/logging"
+	"sluice/node/config/issuers"
 	"sluice/node/config/routes"
-	"sluice/node/internal/finding"
-	"sluice/node/issuers"
-	"sluice/node/logging"
 )
 
 // This file finds the issuers' entries that admit more callers than they say.

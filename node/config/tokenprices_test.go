@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/node/base/finding"
 	"sluice/node/config/routes"
-	"sluice/node/internal/finding"
 )
 
 const (

@@ -6,9 +6,9 @@ import (
 	"net/url"
 	"time"
 
+	"sluice/node/base/tomlfile"
+	"sluice/node/report/tracing"
 	"sluice/node/secret"
-	"sluice/node/tomlfile"
-	"sluice/node/tracing"
 )
 
 // TracingConfig says where traces go, and how many.

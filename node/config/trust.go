@@ -2,7 +2,7 @@ package config
 
 import (
 	"sluice/authapi/account/oauth"
-	"sluice/node/trust"
+	"sluice/node/config/trust"
 )
 
 func (v *validator) trust() *trust.Checker {

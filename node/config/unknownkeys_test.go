@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/node/tomlfile"
+	"sluice/node/base/tomlfile"
 )
 
 // An unknown key is put into each table of the configuration, as a line and as a variable.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	"sluice/authapi/policy"
+	"sluice/node/base/finding"
 	"sluice/node/config/routes"
-	"sluice/node/internal/finding"
 )
 
 // unreachableFindings names the policies that allow more than a basic limit. Their authors often expect them to raise it.

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi/effects"
 	"sluice/node/adminapi"
+	"sluice/node/effects"
 )
 
 // This file names the changed settings that the effects do not show. Those are samples, so their silence proves nothing.

@@ -3,9 +3,9 @@ package config
 import (
 	"cmp"
 
-	"sluice/authapi/usage"
-	"sluice/authapi/usage/meter"
-	"sluice/node/tomlfile"
+	"sluice/authapi/billing/usage"
+	"sluice/authapi/traffic/meter"
+	"sluice/node/base/tomlfile"
 )
 
 // UsageConfig says how much use over time the cluster keeps, and where its days begin. All nodes should have the same values.

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"sluice/authapi/policy/route"
-	"sluice/node/config/netname"
-	"sluice/node/logging"
+	"sluice/node/base/logging"
+	"sluice/node/base/netname"
+	"sluice/node/base/tomlfile"
 	"sluice/node/secret"
-	"sluice/node/tomlfile"
 )
 
 // Validate returns a *ConfigError with every problem, or nil. It reads the secrets, keys and certificates that c names.

@@ -3,7 +3,7 @@ package config
 import (
 	"testing"
 
-	"sluice/node/internal/finding"
+	"sluice/node/base/finding"
 )
 
 func TestMail_SaysThatItLocksNewAccounts(t *testing.T) {

@@ -1,6 +1,6 @@
 package config
 
-import "sluice/node/webhook"
+import "sluice/node/report/webhook"
 
 func (v *validator) webhooks() {
 	webhook.Check(v.c.Webhooks, v.fail)

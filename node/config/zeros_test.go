@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/node/tomlfile"
+	"sluice/node/base/tomlfile"
 )
 
 func defaultNotes(c Config) []string {

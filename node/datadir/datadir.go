@@ -42,7 +42,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"sluice/limiter/durable"
+	"sluice/limiter/base/durable"
 	"sluice/node/secret"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"sluice/limiter/durable"
+	"sluice/limiter/base/durable"
 )
 
 // This file visits and copies a node's own files. Other files in the directory may be the operator's, and are left alone.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 var service = Owner{UID: 61001, GID: 61002}

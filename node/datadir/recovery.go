@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"sluice/limiter/durable"
+	"sluice/limiter/base/durable"
 )
 
 // recoveryFile exists while a recovery is under way.

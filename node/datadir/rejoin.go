@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"sluice/limiter/durable"
+	"sluice/limiter/base/durable"
 )
 
 const rejoinFile = "rejoin.json"

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"sluice/node/cluster/peer"
 	"sluice/node/datadir"
-	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 

@@ -3,7 +3,7 @@ package membership
 import (
 	"testing"
 
-	"sluice/node/peer"
+	"sluice/node/cluster/peer"
 )
 
 func FuzzJoinDecoding(f *testing.F) {

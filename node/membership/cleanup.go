@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"sluice/node/cluster/consensus"
+	"sluice/node/cluster/peer"
 	"sluice/node/config"
-	"sluice/node/consensus"
 	"sluice/node/datadir"
-	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 

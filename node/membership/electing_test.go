@@ -3,9 +3,9 @@ package membership
 import (
 	"testing"
 
+	"sluice/node/cluster/peer"
+	"sluice/node/cluster/problem"
 	"sluice/node/datadir"
-	"sluice/node/peer"
-	"sluice/node/problem"
 )
 
 func TestCanElect(t *testing.T) {

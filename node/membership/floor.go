@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
+	"sluice/node/base/wait"
+	"sluice/node/cluster/consensus"
+	"sluice/node/cluster/peer"
 	"sluice/node/config"
-	"sluice/node/consensus"
 	"sluice/node/datadir"
-	"sluice/node/peer"
-	"sluice/node/wait"
 	"sluice/raftfsm/state"
 )
 

@@ -15,8 +15,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/node/cluster/peer"
 	"sluice/node/datadir"
-	"sluice/node/peer"
 )
 
 // A cluster forms in two steps, so that the initial members never form different clusters:

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"sluice/node/consensus"
-	"sluice/node/peer"
+	"sluice/node/cluster/consensus"
+	"sluice/node/cluster/peer"
 	"sluice/raftfsm/state"
 )
 

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"sluice/authapi/tick"
-	"sluice/node/peer"
+	"sluice/authapi/base/tick"
+	"sluice/node/cluster/peer"
 )
 
 // A sole member needs no other node to lead. So each clone of its machine would be a cluster that admits the whole limit, and

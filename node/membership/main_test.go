@@ -3,7 +3,7 @@ package membership_test
 import (
 	"testing"
 
-	"sluice/node/leaktest"
+	"sluice/node/base/leaktest"
 )
 
 func TestMain(m *testing.M) { leaktest.Main(m) }

@@ -63,13 +63,13 @@ import (
 	"time"
 
 	"sluice/authapi/operator"
-	"sluice/node/clustertime"
+	"sluice/node/base/logging"
+	"sluice/node/cluster/clustertime"
+	"sluice/node/cluster/consensus"
+	"sluice/node/cluster/gossip"
+	"sluice/node/cluster/peer"
 	"sluice/node/config"
-	"sluice/node/consensus"
 	"sluice/node/datadir"
-	"sluice/node/gossip"
-	"sluice/node/logging"
-	"sluice/node/peer"
 	"sluice/node/secret"
 	"sluice/raftfsm"
 )

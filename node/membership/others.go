@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"sluice/authapi/tick"
-	"sluice/node/peer"
+	"sluice/authapi/base/tick"
+	"sluice/node/cluster/peer"
 )
 
 // A recovery makes a second cluster if the lost nodes still have a majority. Only an operator knows which cluster has the right

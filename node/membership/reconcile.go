@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"sluice/authapi/tick"
-	"sluice/node/consensus"
+	"sluice/authapi/base/tick"
+	"sluice/node/cluster/consensus"
+	"sluice/node/cluster/peer"
 	"sluice/node/datadir"
-	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 

@@ -15,11 +15,11 @@ import (
 	"sluice/authapi/operator"
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
-	"sluice/node/consensus"
+	"sluice/node/base/logging"
+	"sluice/node/base/wait"
+	"sluice/node/cluster/consensus"
+	"sluice/node/cluster/peer"
 	"sluice/node/datadir"
-	"sluice/node/logging"
-	"sluice/node/peer"
-	"sluice/node/wait"
 	"sluice/raftfsm/state"
 )
 

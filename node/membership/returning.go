@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"sluice/authapi/tick"
+	"sluice/authapi/base/tick"
+	"sluice/node/base/wait"
 	"sluice/node/config"
-	"sluice/node/wait"
 )
 
 const (

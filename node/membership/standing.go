@@ -8,11 +8,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"sluice/authapi/tick"
+	"sluice/authapi/base/tick"
+	"sluice/node/cluster/consensus"
+	"sluice/node/cluster/peer"
 	"sluice/node/config"
-	"sluice/node/consensus"
 	"sluice/node/datadir"
-	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 

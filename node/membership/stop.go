@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"sluice/node/base/wait"
+	"sluice/node/cluster/peer"
 	"sluice/node/datadir"
-	"sluice/node/peer"
-	"sluice/node/wait"
 	"sluice/raftfsm/state"
 )
 

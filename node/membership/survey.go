@@ -5,8 +5,8 @@ import (
 	"slices"
 	"sync"
 
+	"sluice/node/cluster/peer"
 	"sluice/node/datadir"
-	"sluice/node/peer"
 )
 
 const pathLinks = "/v1/links"

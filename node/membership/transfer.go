@@ -9,10 +9,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"sluice/node/consensus"
+	"sluice/node/base/wait"
+	"sluice/node/cluster/consensus"
+	"sluice/node/cluster/peer"
 	"sluice/node/datadir"
-	"sluice/node/peer"
-	"sluice/node/wait"
 	"sluice/raftfsm/state"
 )
 

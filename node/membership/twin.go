@@ -10,10 +10,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"sluice/node/consensus"
+	"sluice/node/base/logging"
+	"sluice/node/cluster/consensus"
+	"sluice/node/cluster/peer"
 	"sluice/node/datadir"
-	"sluice/node/logging"
-	"sluice/node/peer"
 )
 
 // A data directory may be copied while its node runs, for example by a snapshot of a virtual machine or a volume. Two processes

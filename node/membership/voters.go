@@ -12,10 +12,10 @@ import (
 	"sluice/authapi/operator"
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
+	"sluice/node/cluster/consensus"
+	"sluice/node/cluster/peer"
 	"sluice/node/config"
-	"sluice/node/consensus"
 	"sluice/node/datadir"
-	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"sluice/authapi/tick"
-	"sluice/node/consensus"
+	"sluice/authapi/base/tick"
+	"sluice/node/cluster/consensus"
 	"sluice/node/datadir"
 	"sluice/raftfsm/state"
 )

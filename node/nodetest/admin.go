@@ -13,7 +13,7 @@ import (
 
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
-	"sluice/node/backupfile"
+	"sluice/raftfsm/backupfile"
 )
 
 // TakeBackup returns a backup that a member made.

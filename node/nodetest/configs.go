@@ -3,9 +3,8 @@ package nodetest
 import (
 	"time"
 
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
-	"sluice/node/secret"
-	"sluice/node/tomlfile"
 )
 
 // Generous turns the admin listener on, and sets limits that no test reaches. It adds the plan "gold".
@@ -49,7 +48,7 @@ func FrequentSnapshots(_ int, cfg *config.Config) {
 }
 
 // WithSecretsKey is Generous with this key for secrets at rest, so that several clusters can share one.
-func WithSecretsKey(key secret.Secret) Option {
+func WithSecretsKey(key tomlfile.Secret) Option {
 	return WithConfig(func(i int, cfg *config.Config) {
 		Generous(i, cfg)
 		cfg.Secrets.Key = key

@@ -7,9 +7,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"sluice/authapi/cluster"
+	"sluice/authapi/replica"
 	"sluice/node"
-	"sluice/node/consensus"
+	"sluice/node/cluster/consensus"
 )
 
 // GiB is a gibibyte in bytes.
@@ -35,9 +35,9 @@ func NewSpaces(n int) Spaces {
 }
 
 // StorageCheck returns a node's health check of its disks.
-func StorageCheck(n *node.Node) cluster.HealthCheck {
+func StorageCheck(n *node.Node) replica.HealthCheck {
 	checks := n.Health()
-	return checks[slices.IndexFunc(checks, func(c cluster.HealthCheck) bool { return c.Name == "storage" })]
+	return checks[slices.IndexFunc(checks, func(c replica.HealthCheck) bool { return c.Name == "storage" })]
 }
 
 // Disks blocks or breaks the members' log stores. Make it with one element for each member.

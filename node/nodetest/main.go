@@ -3,7 +3,7 @@ package nodetest
 import (
 	"testing"
 
-	"sluice/node/leaktest"
+	"sluice/node/base/leaktest"
 )
 
 // Main calls [leaktest.Main].

@@ -27,12 +27,12 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
+	"sluice/node/config/trust"
 	"sluice/node/secret"
-	"sluice/node/tomlfile"
-	"sluice/node/trust"
 	"sluice/raftfsm/state"
 )
 
@@ -191,7 +191,7 @@ func (c *Cluster) add() *Member {
 	cfg.Name = fmt.Sprintf("node%d", i+1)
 	cfg.Cluster = "test"
 	cfg.DataDir = m.Dir
-	cfg.Secrets = trust.SecretsConfig{Cluster: secret.Secret(c.secret), Key: secret.Secret(c.key)}
+	cfg.Secrets = trust.SecretsConfig{Cluster: tomlfile.Secret(c.secret), Key: tomlfile.Secret(c.key)}
 	cfg.HTTP.DrainDelay = 0
 	cfg.HTTP.DrainTimeout = tomlfile.Duration(Stall)
 	cfg.Admin.Listen = ""

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"encoding/json"
 	"strings"
+
+	"sluice/node/base/tomlfile"
 )
 
 // ClientSecretIn finds the secret of a client in a file that holds it alone, or in the JSON that Google's console hands out.
@@ -38,7 +40,7 @@ func ClientSecretProblem(text string) string {
 	if strings.TrimSpace(text) != text || strings.ContainsFunc(text, odd) || strings.Contains(text, "client_secret") || Labelled.MatchString(text) {
 		return "there is something other than the secret, such as a space at its end: copy the secret alone"
 	}
-	if Quoted(text) {
+	if tomlfile.Quoted(text) {
 		return "there are quotes around the secret: take them out"
 	}
 	return ""

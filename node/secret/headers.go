@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	"sluice/authapi/textfile"
+	"sluice/raftfsm/base/textfile"
 )
 
 // ReadHeaders reads a file of lines "Name: value". If path is "", there are no headers. The error names a line and never what is in it.

@@ -15,7 +15,7 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi/textfile"
+	"sluice/raftfsm/base/textfile"
 )
 
 // pemBlock is a block of a PEM file and the line that it begins in, from 1.

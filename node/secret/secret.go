@@ -22,9 +22,9 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
-	"unicode/utf8"
 
-	"sluice/authapi/textfile"
+	"sluice/node/base/tomlfile"
+	"sluice/raftfsm/base/textfile"
 )
 
 // secretPrefix makes a Sluice secret recognisable to people and to scanners for leaked secrets.
@@ -68,7 +68,7 @@ func Material(name, text string) ([]byte, error) {
 		return raw, nil
 	case generated && !strings.Contains(encoded, secretPrefix) && !strings.ContainsAny(encoded, " \t\r\n"):
 		return nil, fmt.Errorf("%s: %w: it begins like a generated secret but is cut or mistyped", name, ErrWeakSecret)
-	case Quoted(text):
+	case tomlfile.Quoted(text):
 		return nil, fmt.Errorf("%s: there are quotes around the secret: take them out (a cluster that runs with them: docs/reference/older-versions.md#secrets-with-other-text)", name)
 	case strings.Contains(strings.ToLower(text), secretPrefix), strings.LastIndex(text, textPrefix) > 0, Labelled.MatchString(text):
 		return nil, fmt.Errorf("%s: there is other text around the secret, such as quotes, a name or a comment: keep the secret alone (a cluster that runs with the whole: docs/reference/older-versions.md#secrets-with-other-text)", name)
@@ -97,7 +97,7 @@ func Material(name, text string) ([]byte, error) {
 }
 
 // Read returns the [Material] of a secret. Exactly one of value and file must be set. name is the setting's name for errors.
-func Read(name string, value Secret, file string) ([]byte, error) {
+func Read(name string, value tomlfile.Secret, file string) ([]byte, error) {
 	text, err := ReadText(name, value, file)
 	if err != nil {
 		return nil, err
@@ -106,7 +106,7 @@ func Read(name string, value Secret, file string) ([]byte, error) {
 }
 
 // ReadText is like Read, but returns the checked text, as a client presents it in a token.
-func ReadText(name string, value Secret, file string) (string, error) {
+func ReadText(name string, value tomlfile.Secret, file string) (string, error) {
 	text, name, err := secretSource(name, value, file)
 	if err != nil {
 		return "", err
@@ -118,7 +118,7 @@ func ReadText(name string, value Secret, file string) (string, error) {
 }
 
 // ReadLines reads one secret per line, and fails if there are more than most. It skips empty lines. Comments are not allowed.
-func ReadLines(name string, value Secret, file string, most int) ([]string, error) {
+func ReadLines(name string, value tomlfile.Secret, file string, most int) ([]string, error) {
 	text, name, err := secretSource(name, value, file)
 	if err != nil {
 		return nil, err
@@ -143,7 +143,7 @@ func ReadLines(name string, value Secret, file string, most int) ([]string, erro
 }
 
 // secretSource returns a secret's text and the name of the setting that it came from.
-func secretSource(name string, value Secret, file string) (text, source string, err error) {
+func secretSource(name string, value tomlfile.Secret, file string) (text, source string, err error) {
 	switch {
 	case value != "" && file != "":
 		return "", "", fmt.Errorf("%s and %s_file are both set", name, name)
@@ -212,16 +212,6 @@ const LabelGossipKey = "sluice/v1 gossip"
 
 // ErrWeakSecret means that a secret is too short, too repetitive or mistyped. `sluice secret new` prints a good one.
 var ErrWeakSecret = errors.New("weak secret")
-
-// Quotes are all characters that people and programs put around a text.
-const Quotes = "\"'`“”„‟‘’‚‛«»"
-
-// Quoted reports whether text begins and ends with a quotation mark.
-func Quoted(text string) bool {
-	first, size := utf8.DecodeRuneInString(text)
-	last, _ := utf8.DecodeLastRuneInString(text)
-	return len(text) > size && strings.ContainsRune(Quotes, first) && strings.ContainsRune(Quotes, last)
-}
 
 // Labelled matches a secret with a comment beside it, or with the name of a variable before it.
 var Labelled = regexp.MustCompile(`(?m)^#[ \t]|\A#.*[\r\n]|\A(export )?([A-Z][A-Z0-9]*(_[A-Z0-9]+)+|KEY|PASSWORD|SECRET|TOKEN)=[^=]`)

@@ -8,6 +8,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"sluice/node/base/tomlfile"
 )
 
 func TestSecretMaterial(t *testing.T) {
@@ -56,7 +58,7 @@ func TestTextSecret(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		got, err := Read("s", Secret(converted), "")
+		got, err := Read("s", tomlfile.Secret(converted), "")
 		if err != nil || string(got) != strings.TrimSpace(text) {
 			t.Errorf("%s: %q, %v", name, got, err)
 		}
@@ -80,13 +82,13 @@ func TestReadSecret(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		name  string
-		value Secret
+		value tomlfile.Secret
 		file  string
 		ok    bool
 	}{
-		{"value", Secret(New()), "", true},
+		{"value", tomlfile.Secret(New()), "", true},
 		{"file", "", file, true},
-		{"both", Secret(New()), file, false},
+		{"both", tomlfile.Secret(New()), file, false},
 		{"neither", "", "", false},
 		{"no such file", "", file + ".none", false},
 	} {

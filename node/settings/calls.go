@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 
+	"sluice/node/base/logging"
+	"sluice/node/cluster/peer"
 	"sluice/node/config"
-	"sluice/node/logging"
-	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"sluice/limiter"
-	"sluice/node/clustertime"
-	"sluice/node/peer"
+	"sluice/node/cluster/clustertime"
+	"sluice/node/cluster/peer"
 	"sluice/node/secret"
 )
 

@@ -10,13 +10,13 @@ import (
 	"time"
 
 	"sluice/authapi"
-	"sluice/authapi/effects"
 	"sluice/authapi/operator"
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
-	"sluice/node/consensus"
+	"sluice/node/cluster/consensus"
+	"sluice/node/cluster/peer"
+	"sluice/node/effects"
 	"sluice/node/membership"
-	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 

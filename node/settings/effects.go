@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 
-	"sluice/authapi/effects"
 	"sluice/node/adminapi"
 	"sluice/node/config"
+	"sluice/node/effects"
 )
 
 // Table returns a plan that has only the whole table of effects of the settings in force.

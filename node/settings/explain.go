@@ -5,11 +5,11 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"sluice/authapi/explain"
+	"sluice/authapi/operator/explain"
 	"sluice/limiter"
 	"sluice/limiter/allowance"
 	"sluice/limiter/quota"
-	"sluice/node/peer"
+	"sluice/node/cluster/peer"
 	"sluice/raftfsm/state"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"sluice/authapi/operator"
-	"sluice/authapi/textfile"
+	"sluice/raftfsm/base/textfile"
 )
 
 // This file applies settings_file. The replicated state remembers the text that was applied last. So a restart, a new leader or a

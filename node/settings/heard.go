@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"sluice/limiter"
-	"sluice/node/wait"
+	"sluice/node/base/wait"
 )
 
 const (

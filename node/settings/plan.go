@@ -8,8 +8,8 @@ import (
 
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
+	"sluice/node/base/finding"
 	"sluice/node/config"
-	"sluice/node/internal/finding"
 	"sluice/raftfsm/state"
 )
 

@@ -42,13 +42,13 @@ import (
 	"time"
 
 	"sluice/authapi"
-	"sluice/authapi/cluster"
 	"sluice/authapi/issuer"
+	"sluice/authapi/replica"
+	"sluice/node/base/wait"
 	"sluice/node/config"
 	"sluice/node/config/routes"
 	"sluice/node/datadir"
 	"sluice/node/limits"
-	"sluice/node/wait"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
@@ -222,8 +222,8 @@ func (lv *Live) Retry(ctx context.Context) {
 func (lv *Live) Refuses() bool { return lv.now.Load().problem != nil }
 
 // Health returns a check that fails unless the newest settings are in force on this node.
-func (lv *Live) Health() cluster.HealthCheck {
-	c := cluster.HealthCheck{Name: "settings"}
+func (lv *Live) Health() replica.HealthCheck {
+	c := replica.HealthCheck{Name: "settings"}
 	lv.Adopt() // or a probe in between would find the node unready
 	switch s := lv.now.Load(); {
 	case s.problem != nil:

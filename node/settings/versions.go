@@ -12,8 +12,8 @@ import (
 
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
-	"sluice/node/tomlfile"
 	"sluice/raftfsm/state"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/raftfsm/logstore"
 )
 

@@ -27,7 +27,7 @@ import (
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
 
-	"sluice/limiter/durable"
+	"sluice/limiter/base/durable"
 )
 
 var (

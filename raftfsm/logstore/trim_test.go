@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // Appends wait while entries are deleted, and so do the requests that need a draw.

@@ -7,7 +7,7 @@ import (
 	"sluice/limiter/quota"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
-	"sluice/raftfsm/rules/internal/notice"
+	"sluice/raftfsm/rules/notice"
 	"sluice/raftfsm/rules/storage"
 	"sluice/raftfsm/rules/usage"
 	"sluice/raftfsm/state"

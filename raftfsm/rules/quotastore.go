@@ -6,7 +6,7 @@ import (
 	"sluice/limiter/quota"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
-	"sluice/raftfsm/rules/internal/notice"
+	"sluice/raftfsm/rules/notice"
 	"sluice/raftfsm/state"
 )
 

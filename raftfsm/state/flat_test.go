@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/raftfsm/state"
 )
 

@@ -7,8 +7,8 @@ import (
 	"net/url"
 	"strings"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -46,7 +46,7 @@ func (s *Service) handleCallback(c *edge.Call) error {
 	// From here on the state is spent, whatever comes of it.
 	_, err = s.cluster.Propose(ctx, state.UseOnce{Once: st.once()})
 	switch {
-	case cluster.RefusedWith(err, state.CodeAlreadyUsed):
+	case replica.RefusedWith(err, state.CodeAlreadyUsed):
 		noteFailure(c, p.Name, stateReused, nil)
 		return errState("this sign-in is already finished; start again")
 	case err != nil:
@@ -163,12 +163,12 @@ func noteFailure(c *edge.Call, provider, reason string, user *state.User) {
 
 // noteFailureOf is noteFailure for a concern that may have an address. detail is pairs of name and value.
 func noteFailureOf(c *edge.Call, provider string, user *state.User, what web.Concern, detail ...string) {
-	what.Kind, what.ID = cluster.KindProvider, provider
+	what.Kind, what.ID = replica.KindProvider, provider
 	if user != nil {
-		what.Organization, what.Kind, what.ID = user.PersonalOrg, cluster.KindUser, user.ID
+		what.Organization, what.Kind, what.ID = user.PersonalOrg, replica.KindUser, user.ID
 	}
 	if provider != "" {
 		detail = append([]string{"provider", provider}, detail...)
 	}
-	c.Note(cluster.OAuthFailed, what, detail...)
+	c.Note(replica.OAuthFailed, what, detail...)
 }

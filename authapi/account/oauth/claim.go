@@ -3,8 +3,8 @@ package oauth
 import (
 	"context"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
+	"sluice/authapi/replica"
 	"sluice/raftfsm/state"
 )
 
@@ -36,7 +36,7 @@ func (s *Service) claim(ctx context.Context, c *edge.Call, p *provider, who *per
 	_, err = s.cluster.Propose(ctx, state.ClaimAccount{
 		Identity: identity, ByEmail: true, OldHash: user.PasswordHash, Audit: linked(c, user, identity, "reason", "first_sign_in"),
 	})
-	if cluster.RefusedWith(err, state.CodeNotFound) || cluster.RefusedWith(err, state.CodeIdentityTaken) {
+	if replica.RefusedWith(err, state.CodeNotFound) || replica.RefusedWith(err, state.CodeIdentityTaken) {
 		return nil // another request was first
 	}
 	return err

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"sluice/authapi/account"
-	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -61,9 +61,9 @@ func (s *Service) verifyEmail(ctx context.Context, c *edge.Call, userID, provide
 	}
 	user, err := s.state.User(userID)
 	if user != nil && !user.EmailVerified && slices.Contains(web.EmailForms(now.Email), user.Email) {
-		event := c.Event(account.EventEmailVerified, user.PersonalOrg, cluster.KindUser, user.ID, "by", "provider", "provider", provider)
+		event := c.Event(account.EventEmailVerified, user.PersonalOrg, replica.KindUser, user.ID, "by", "provider", "provider", provider)
 		_, err = s.cluster.Propose(ctx, state.VerifyEmail{
-			UserID: user.ID, OldEmail: user.Email, NewEmail: user.Email, Audit: []state.AuditEvent{cluster.ByUser(user.ID, event)},
+			UserID: user.ID, OldEmail: user.Email, NewEmail: user.Email, Audit: []state.AuditEvent{replica.ByUser(user.ID, event)},
 		})
 	}
 	if err != nil {
@@ -87,11 +87,11 @@ func (s *Service) changeEmail(ctx context.Context, c *edge.Call, user *state.Use
 		if err != nil {
 			return err
 		}
-		event := cluster.ByUser(user.ID, c.Event(account.EventEmailChanged, user.PersonalOrg, cluster.KindUser, user.ID, "provider", identity.Provider))
+		event := replica.ByUser(user.ID, c.Event(account.EventEmailChanged, user.PersonalOrg, replica.KindUser, user.ID, "provider", identity.Provider))
 		if holder == nil || holder.ID == user.ID || cmd.Take != nil {
 			cmd.NewEmail = email
 		} else {
-			event.Result = cluster.ResultFailure
+			event.Result = replica.ResultFailure
 			s.log.Warn("a user keeps the previous address, because another account has the new one; correct both with `sluice user set-email`",
 				"user", user.ID, "other_user", holder.ID, "request_id", c.RequestID)
 		}

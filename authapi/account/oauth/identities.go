@@ -6,10 +6,11 @@ import (
 	"strings"
 
 	"sluice/authapi/account"
-	"sluice/authapi/account/password"
-	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
+	"sluice/authapi/password"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
+	"sluice/raftfsm/base/textfile"
 	"sluice/raftfsm/state"
 )
 
@@ -49,7 +50,7 @@ func (s *Service) finishLink(ctx context.Context, c *edge.Call, p *provider, st 
 	// The address only helps people to tell their accounts apart, so the link succeeds without it.
 	a, err := who.address(ctx, user.Email)
 	email := a.email
-	if err != nil || a.assurance == unverified || len(email) > 254 || strings.ContainsFunc(email, web.Unseen) {
+	if err != nil || a.assurance == unverified || len(email) > 254 || strings.ContainsFunc(email, textfile.Unseen) {
 		email = ""
 	}
 	if normal, ok := web.NormalEmail(email); ok {
@@ -80,7 +81,7 @@ func (s *Service) link(ctx context.Context, c *edge.Call, user *state.User, proo
 	} else {
 		_, err = s.cluster.Propose(ctx, state.LinkIdentity{Identity: identity, SessionID: proof.SessionID, At: c.Now.UnixMilli(), Audit: linked(c, user, identity)})
 	}
-	if cluster.RefusedWith(err, state.CodeConflict) {
+	if replica.RefusedWith(err, state.CodeConflict) {
 		return web.NewProblem(http.StatusConflict, state.CodeConflict, "the account already has an identity from this provider; unlink that identity first")
 	}
 	if err == nil {
@@ -92,7 +93,7 @@ func (s *Service) link(ctx context.Context, c *edge.Call, user *state.User, proo
 // linked returns the audit event of a new identity. more holds further pairs of name and value.
 func linked(c *edge.Call, user *state.User, i state.Identity, more ...string) []state.AuditEvent {
 	detail := append([]string{"provider", i.Provider, "subject", i.Subject}, more...)
-	return []state.AuditEvent{cluster.ByUser(user.ID, c.Event(account.EventIdentityLinked, user.PersonalOrg, cluster.KindUser, user.ID, detail...))}
+	return []state.AuditEvent{replica.ByUser(user.ID, c.Event(account.EventIdentityLinked, user.PersonalOrg, replica.KindUser, user.ID, detail...))}
 }
 
 type unlinkRequest struct {
@@ -142,7 +143,7 @@ func (s *Service) handleUnlink(c *edge.Call) error {
 	defer cancel()
 	_, err = s.cluster.Propose(ctx, state.UnlinkIdentity{
 		UserID: user.ID, Provider: name, At: c.Now.UnixMilli(),
-		Audit: []state.AuditEvent{c.Event(account.EventIdentityUnlinked, user.PersonalOrg, cluster.KindUser, user.ID, "provider", name, "subject", subject)},
+		Audit: []state.AuditEvent{c.Event(account.EventIdentityUnlinked, user.PersonalOrg, replica.KindUser, user.ID, "provider", name, "subject", subject)},
 	})
 	if err != nil {
 		return err

@@ -7,8 +7,8 @@ import (
 	"net/url"
 	"slices"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -59,7 +59,7 @@ func (s *Service) RecordIssuers(ctx context.Context) error {
 		c.Issuers.Issuers = append(c.Issuers.Issuers, state.Pair{Name: name, Value: providers[name].authority()})
 	}
 	_, err := s.cluster.Propose(ctx, c)
-	if cluster.RefusedWith(err, state.CodeConflict) {
+	if replica.RefusedWith(err, state.CodeConflict) {
 		return nil // another leader was first
 	}
 	return err

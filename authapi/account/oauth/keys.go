@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/issuer"
+	"sluice/authapi/replica"
 )
 
 const (
@@ -27,7 +27,7 @@ const (
 type keySource struct {
 	url    string
 	client *http.Client
-	clock  cluster.Clock
+	clock  replica.Clock
 
 	turn    chan struct{} // a lock for the fields below, whose wait a context can end
 	fetched time.Time

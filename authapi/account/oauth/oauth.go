@@ -40,20 +40,20 @@ import (
 
 	"sluice/authapi/account"
 	"sluice/authapi/apiconfig"
-	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 	"sluice/authapi/edge/browser"
+	"sluice/authapi/replica"
 )
 
 // Config is what New needs. A field is required unless its comment says otherwise.
 type Config struct {
-	State       cluster.State
-	Cluster     *cluster.Client
+	State       replica.State
+	Cluster     *replica.Client
 	Credentials *credential.Store
 	Browsers    *browser.Rules
 	Accounts    *account.Service
-	Clock       cluster.Clock
+	Clock       replica.Clock
 	Logger      *slog.Logger
 
 	Auth apiconfig.Auth
@@ -64,12 +64,12 @@ type Config struct {
 // concurrent use.
 type Service struct {
 	cfg         Config
-	state       cluster.State
-	cluster     *cluster.Client
+	state       replica.State
+	cluster     *replica.Client
 	credentials *credential.Store
 	browsers    *browser.Rules
 	accounts    *account.Service
-	clock       cluster.Clock
+	clock       replica.Clock
 	log         *slog.Logger
 
 	clients   atomic.Pointer[clients]

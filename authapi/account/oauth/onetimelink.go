@@ -7,9 +7,9 @@ import (
 	"net/url"
 	"slices"
 
-	"sluice/authapi/account/password"
-	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
+	"sluice/authapi/password"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -70,7 +70,7 @@ func (s *Service) spendLink(ctx context.Context, c *edge.Call, user *state.User,
 	_, err := s.cluster.Propose(ctx, state.ClaimAccount{
 		Identity: identity, OldHash: user.PasswordHash, NewHash: expired, Audit: linked(c, user, identity, "reason", "one_time_link"),
 	})
-	if cluster.RefusedWith(err, state.CodeNotFound) {
+	if replica.RefusedWith(err, state.CodeNotFound) {
 		return errLinkCode()
 	}
 	return err

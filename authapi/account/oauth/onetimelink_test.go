@@ -4,10 +4,10 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/authapi/account/password"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/idp"
 	"sluice/authapi/operator"
+	"sluice/authapi/password"
 )
 
 // linkQuery returns the query of the link for the provider "google".

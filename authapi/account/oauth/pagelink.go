@@ -3,8 +3,8 @@ package oauth
 import (
 	"net/url"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -129,7 +129,7 @@ func (s *Service) redeemLink(c *edge.Call, p *provider, user *state.User, req *l
 	ctx, cancel := c.Context()
 	defer cancel()
 	_, err = s.cluster.Propose(ctx, state.UseOnce{Once: state.Once{Kind: onceCode, Hash: hash, ExpiresAt: code.ExpiresAt}})
-	if cluster.RefusedWith(err, state.CodeAlreadyUsed) {
+	if replica.RefusedWith(err, state.CodeAlreadyUsed) {
 		return refuse("code_reused")
 	}
 	if err != nil {

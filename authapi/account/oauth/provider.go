@@ -19,8 +19,8 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 	"golang.org/x/oauth2"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/issuer"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 )
 
@@ -36,7 +36,7 @@ const (
 // provider is one provider as this node knows it.
 type provider struct {
 	Provider
-	clock     cluster.Clock
+	clock     replica.Clock
 	log       *slog.Logger
 	transport http.RoundTripper
 	client    *http.Client

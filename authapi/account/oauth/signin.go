@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"sluice/authapi/account"
-	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -70,7 +70,7 @@ func (s *Service) signInPerson(ctx context.Context, c *edge.Call, p *provider, s
 		}
 		var pair *account.TokensBody
 		if user == nil {
-			if pair, err = s.registerPerson(ctx, c, p, st, who, true); cluster.RefusedWith(err, state.CodeIdentityTaken) {
+			if pair, err = s.registerPerson(ctx, c, p, st, who, true); replica.RefusedWith(err, state.CodeIdentityTaken) {
 				continue // another request of the same person was first
 			}
 			return pair, err
@@ -79,7 +79,7 @@ func (s *Service) signInPerson(ctx context.Context, c *edge.Call, p *provider, s
 			return nil, account.CodeRequired("sign in with response_mode=code, and send totp_code with the exchange")
 		}
 		pair, err = s.signInUserWith(ctx, c, p.Name, who.subject, user, st.Organization, "", state.Once{})
-		if cluster.RefusedWith(err, state.CodeNotFound) || cluster.RefusedWith(err, state.CodeConflict) {
+		if replica.RefusedWith(err, state.CodeNotFound) || replica.RefusedWith(err, state.CodeConflict) {
 			continue // taken away, or given to another, meanwhile
 		}
 		if err == nil {
@@ -118,7 +118,7 @@ func (s *Service) signInUserWith(ctx context.Context, c *edge.Call, provider, su
 		Provider: provider, Subject: subject, Session: session, MaxSessions: s.cfg.Auth.MaxSessions, Once: once,
 		Audit: account.Created(c, user, &session, "provider", provider),
 	}})
-	if cluster.RefusedWith(err, state.CodeForbidden) {
+	if replica.RefusedWith(err, state.CodeForbidden) {
 		return nil, identityRefused(c, provider, user)
 	}
 	return pair, err
@@ -126,7 +126,7 @@ func (s *Service) signInUserWith(ctx context.Context, c *edge.Call, provider, su
 
 // identityRefused notes that somebody whose account is closed tried to sign in.
 func identityRefused(c *edge.Call, provider string, user *state.User) error {
-	c.Note(cluster.SessionFailed, web.Concern{Organization: user.PersonalOrg, Kind: cluster.KindUser, ID: user.ID}, "provider", provider)
+	c.Note(replica.SessionFailed, web.Concern{Organization: user.PersonalOrg, Kind: replica.KindUser, ID: user.ID}, "provider", provider)
 	return &toldError{errIdentityRefused()}
 }
 
@@ -151,8 +151,8 @@ func (s *Service) registerPerson(ctx context.Context, c *edge.Call, p *provider,
 	cmd := state.RegisterIdentity{
 		Identity: s.newIdentity(c, p, who, user.ID, email),
 		Audit: []state.AuditEvent{
-			cluster.ByUser(user.ID, c.Event("user.registered", user.PersonalOrg, cluster.KindUser, user.ID, "provider", p.Name)),
-			cluster.ByUser(user.ID, c.Event("organization.created", user.PersonalOrg, cluster.KindOrganization, user.PersonalOrg)),
+			replica.ByUser(user.ID, c.Event("user.registered", user.PersonalOrg, replica.KindUser, user.ID, "provider", p.Name)),
+			replica.ByUser(user.ID, c.Event("organization.created", user.PersonalOrg, replica.KindOrganization, user.PersonalOrg)),
 		},
 	}
 	var pair *account.TokensBody
@@ -160,14 +160,14 @@ func (s *Service) registerPerson(ctx context.Context, c *edge.Call, p *provider,
 		if cmd.Session, pair, err = s.accounts.NewSession(c, &user); err != nil {
 			return nil, err
 		}
-		cmd.Audit = append(cmd.Audit, cluster.ByUser(user.ID, c.Event("session.created", user.PersonalOrg, cluster.KindSession, cmd.Session.ID, "provider", p.Name)))
+		cmd.Audit = append(cmd.Audit, replica.ByUser(user.ID, c.Event("session.created", user.PersonalOrg, replica.KindSession, cmd.Session.ID, "provider", p.Name)))
 	}
 	if primary.assurance == vouched {
 		if err := s.takeEmail(c, p, &cmd, user, st.TakeEmail); err != nil {
 			return nil, err
 		}
 	}
-	cluster.InOrder(cmd.Audit...)
+	replica.InOrder(cmd.Audit...)
 	err = account.WithFreeName(who.name, email, func(username string) error {
 		if err := s.accounts.CheckLegacyEmail(email); err != nil {
 			return err
@@ -178,7 +178,7 @@ func (s *Service) registerPerson(ctx context.Context, c *edge.Call, p *provider,
 		_, err := s.cluster.Propose(ctx, cmd)
 		return err
 	})
-	if cluster.RefusedWith(err, state.CodeEmailTaken) {
+	if replica.RefusedWith(err, state.CodeEmailTaken) {
 		owner, ownerErr := s.accounts.UserWithEmail(email)
 		return nil, errors.Join(s.refuseAddress(c, p, who, s.errEmailInUse(), owner), ownerErr)
 	}
@@ -206,7 +206,7 @@ func (s *Service) finishWithCode(ctx context.Context, c *edge.Call, p *provider,
 		return err
 	}
 	if user == nil {
-		if _, err := s.registerPerson(ctx, c, p, st, who, false); err != nil && !cluster.RefusedWith(err, state.CodeIdentityTaken) {
+		if _, err := s.registerPerson(ctx, c, p, st, who, false); err != nil && !replica.RefusedWith(err, state.CodeIdentityTaken) {
 			return err
 		}
 		if user, err = s.userWith(c, p, who.subject); err != nil {
@@ -297,11 +297,11 @@ func (s *Service) handleExchange(c *edge.Call) error {
 	pair, err := s.signInUserWith(ctx, c, code.Provider, code.Subject, user, cmp.Or(req.OrganizationID, code.Organization), req.TOTPCode,
 		state.Once{Kind: onceCode, Hash: hash, ExpiresAt: code.ExpiresAt})
 	switch {
-	case cluster.RefusedWith(err, state.CodeAlreadyUsed):
+	case replica.RefusedWith(err, state.CodeAlreadyUsed):
 		noteFailure(c, code.Provider, "code_reused", user)
 		s.endExchanged(ctx, c, user, hash)
 		return errInvalidCode()
-	case cluster.RefusedWith(err, state.CodeNotFound), cluster.RefusedWith(err, state.CodeConflict):
+	case replica.RefusedWith(err, state.CodeNotFound), replica.RefusedWith(err, state.CodeConflict):
 		noteFailure(c, code.Provider, "identity_gone", user)
 		return errInvalidCode()
 	case err != nil:
@@ -313,8 +313,8 @@ func (s *Service) handleExchange(c *edge.Call) error {
 
 // endExchanged ends the session that a code was exchanged for, if there is one and the cluster still knows the code.
 func (s *Service) endExchanged(ctx context.Context, c *edge.Call, user *state.User, hash []byte) {
-	e := c.Event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", account.EndCodeReused)
-	e.ActorType, e.ActorID = cluster.KindSystem, ""
+	e := c.Event("session.ended", user.PersonalOrg, replica.KindUser, user.ID, "reason", account.EndCodeReused)
+	e.ActorType, e.ActorID = replica.KindSystem, ""
 	_, err := s.cluster.Propose(ctx, state.EndExchanged{Hash: hash, UserID: user.ID, At: c.Now.UnixMilli(), Reason: account.EndCodeReused, Audit: []state.AuditEvent{e}})
 	if err != nil {
 		s.log.Error("the session of a code that came twice lives on", "error", err, "user", user.ID, "request_id", c.RequestID)

@@ -4,18 +4,18 @@
 // (package recordtest), so it accepts, refuses and returns what a node would. Only Raft is missing: hooks such as
 // [Cluster.SetOnPropose] and [Cluster.SetUnavailable] simulate its failures. Unlike a leader, it also accepts commands above its level.
 //
-// [Limits], [Sealer] and [Clock] keep the contracts of authapi's other interfaces in the simplest way.
+// [Sealer] and [Clock] keep the contracts of authapi's other interfaces in the simplest way.
 // [SlowAttack] and [ReadSmuggling] supply badly behaved clients, and package idp is an identity provider.
 //
 // No other part of authapi may import raftfsm/rules or raftfsm/record: handlers know only raftfsm/state.
 package authtest
 
-import "sluice/authapi/cluster"
+import "sluice/authapi/replica"
 
 // HealthCheck is one line of what [Cluster.Health] returns.
-type HealthCheck = cluster.HealthCheck
+type HealthCheck = replica.HealthCheck
 
 var (
-	_ cluster.State   = (*Cluster)(nil)
-	_ cluster.Cluster = (*Cluster)(nil)
+	_ replica.State   = (*Cluster)(nil)
+	_ replica.Cluster = (*Cluster)(nil)
 )

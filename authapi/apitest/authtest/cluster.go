@@ -13,7 +13,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Cluster is the replicated state of one node, in memory. It implements cluster.Cluster, and cluster.State through its View.
+// Cluster is the replicated state of one node, in memory. It implements replica.Cluster, and replica.State through its View.
 // Tests add entities with the Put… methods, and handlers with Propose. Safe for concurrent use.
 type Cluster struct {
 	*record.View
@@ -73,7 +73,7 @@ func (c *Cluster) PutAtCatchUp(keys <-chan state.APIKey) {
 // CatchUps counts the calls of CatchUp.
 func (c *Cluster) CatchUps() int64 { return c.catchUps.Load() }
 
-// CatchUp implements cluster.Cluster.
+// CatchUp implements replica.Cluster.
 func (c *Cluster) CatchUp(ctx context.Context) error {
 	c.catchUps.Add(1)
 	if err := c.unavailable.Load(); err != nil {
@@ -85,19 +85,19 @@ func (c *Cluster) CatchUp(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// CatchUpQuietly implements cluster.Cluster.
+// CatchUpQuietly implements replica.Cluster.
 func (c *Cluster) CatchUpQuietly(ctx context.Context) error { return c.CatchUp(ctx) }
 
-// Sole implements cluster.Cluster. Tests treat the server as one member among others.
+// Sole implements replica.Cluster. Tests treat the server as one member among others.
 func (c *Cluster) Sole() bool { return false }
 
-// Fresh implements cluster.Cluster.
+// Fresh implements replica.Cluster.
 func (c *Cluster) Fresh() bool { return !c.Stale.Load() }
 
-// Leader implements cluster.Cluster.
+// Leader implements replica.Cluster.
 func (c *Cluster) Leader() bool { return true }
 
-// Health implements cluster.Cluster.
+// Health implements replica.Cluster.
 func (c *Cluster) Health() []HealthCheck {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -111,7 +111,7 @@ func (c *Cluster) SetHealth(checks ...HealthCheck) {
 	c.health = checks
 }
 
-// Propose implements cluster.Cluster. It applies cmd at once. A retry under the same id returns the first result.
+// Propose implements replica.Cluster. It applies cmd at once. A retry under the same id returns the first result.
 func (c *Cluster) Propose(ctx context.Context, requestID [16]byte, cmd state.Command) (state.Result, error) {
 	if err := c.unavailable.Load(); err != nil {
 		return state.Result{}, *err

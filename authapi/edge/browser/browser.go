@@ -11,10 +11,10 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/apiconfig"
-	"sluice/authapi/console"
 	"sluice/authapi/credential"
-	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
+	"sluice/authapi/web/console"
+	"sluice/authapi/web/header"
 )
 
 // Rules say which pages may call the API and what its cookies are named. They are safe for concurrent use.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
 )
 
 // Cookie sessions keep tokens out of the reach of a page's scripts. A sign-in or refresh with "X-Session-Mode: cookie" responds

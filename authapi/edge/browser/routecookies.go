@@ -5,11 +5,11 @@ import (
 	"net/http"
 	"strings"
 
-	"sluice/authapi/console"
 	"sluice/authapi/credential"
-	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
+	"sluice/authapi/web/console"
+	"sluice/authapi/web/header"
 )
 
 // GuardRoute refuses a request to a configured route if another site may have made the browser send it with the session's cookie. host is

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/authapi/internal/header"
-	"sluice/authapi/warning"
+	"sluice/authapi/traffic/warning"
+	"sluice/authapi/web/header"
 )
 
 // This file finds a balancer that is missing in the trusted proxies. Anybody can send a forwarding header, and an operator who trusts

@@ -10,8 +10,8 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"sluice/authapi/internal/header"
-	"sluice/authapi/warning"
+	"sluice/authapi/traffic/warning"
+	"sluice/authapi/web/header"
 )
 
 // sender is a peer that names a new client with the given probability.

@@ -28,7 +28,7 @@ import (
 	"time"
 
 	"sluice/authapi/apiconfig"
-	"sluice/authapi/warning"
+	"sluice/authapi/traffic/warning"
 )
 
 // Config is what New needs. A field is required unless its comment says otherwise.

@@ -7,8 +7,8 @@ import (
 	"net/netip"
 	"slices"
 
-	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
 )
 
 // Proxy is a kind of proxy whose own address has been taken for that of its client.

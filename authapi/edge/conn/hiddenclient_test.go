@@ -12,7 +12,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/apiconfig"
-	"sluice/authapi/internal/header"
+	"sluice/authapi/web/header"
 )
 
 // arrive returns a request from a peer. In lines, | begins another line of the list's header.

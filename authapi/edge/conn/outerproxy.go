@@ -10,9 +10,9 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"sluice/authapi/internal/header"
-	"sluice/authapi/warning"
+	"sluice/authapi/traffic/warning"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
 )
 
 // This file finds a proxy that stands before the trusted ones, such as a CDN, and is not trusted itself. Its address is then taken

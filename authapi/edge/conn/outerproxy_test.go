@@ -13,8 +13,8 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/apiconfig"
-	"sluice/authapi/internal/header"
-	"sluice/authapi/warning"
+	"sluice/authapi/traffic/warning"
+	"sluice/authapi/web/header"
 )
 
 func TestClient_WarnsOfAnOuterProxy(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/apiconfig"
-	"sluice/authapi/internal/header"
-	"sluice/authapi/warning"
+	"sluice/authapi/traffic/warning"
+	"sluice/authapi/web/header"
 )
 
 // A hop inside a proxy that stands for all its clients is logged once, and shown for ten minutes.

@@ -8,10 +8,10 @@ import (
 	"net/http"
 	"time"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
-	"sluice/authapi/internal/header"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
 	"sluice/raftfsm/state"
 )
 
@@ -31,7 +31,7 @@ var errAbandoned = web.NewProblem(http.StatusConflict, "conflict",
 // The key is claimed in the log before the effect, and the response is stored after it. If the node fails between the two, repetitions get
 // a 409. The key is ignored if it is a new key of an account that has used up its
 // budget for claims: a refusal would stop its traffic, and lose costs that have already arisen.
-func (s *Store) Do(c *edge.Call, log *cluster.Client, body []byte, handle func() error) error {
+func (s *Store) Do(c *edge.Call, log *replica.Client, body []byte, handle func() error) error {
 	if len(c.Header.Values(header.IdempotencyKey)) == 0 {
 		return handle()
 	}
@@ -51,7 +51,7 @@ func (s *Store) Do(c *edge.Call, log *cluster.Client, body []byte, handle func()
 	case errors.Is(err, state.ErrUnknown):
 		endClaim(log, claim)
 		return err
-	case cluster.RefusedWith(err, state.CodeStorageLimit):
+	case replica.RefusedWith(err, state.CodeStorageLimit):
 		return &state.Refusal{Code: state.CodeTooManyKeys} // without its claim, a retry would count again
 	case err != nil:
 		return err
@@ -68,7 +68,7 @@ func (s *Store) Do(c *edge.Call, log *cluster.Client, body []byte, handle func()
 
 // storeResponse ends the claim with the response that the call has written. The effect has happened, so the client gets its response
 // even if that cannot be stored.
-func (o *Once) storeResponse(log *cluster.Client, claim *state.Idempotency) {
+func (o *Once) storeResponse(log *replica.Client, claim *state.Idempotency) {
 	if response, err := o.recordWritten(claim); err == nil {
 		endClaim(log, response)
 	}
@@ -98,7 +98,7 @@ func (o *Once) repeat(stored *state.Idempotency) error {
 }
 
 // endClaim proposes state.EndClaim. If that fails, the claim stays, which still prevents a second effect.
-func endClaim(log *cluster.Client, response *state.Idempotency) {
+func endClaim(log *replica.Client, response *state.Idempotency) {
 	ctx, cancel := context.WithTimeout(context.Background(), endTimeout)
 	defer cancel()
 	for {

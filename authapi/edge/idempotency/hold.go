@@ -5,9 +5,9 @@ import (
 	"cmp"
 	"errors"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
-	"sluice/authapi/internal/header"
+	"sluice/authapi/replica"
+	"sluice/authapi/web/header"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
@@ -22,7 +22,7 @@ type Hold struct {
 
 // DoHold is Do for a hold, whose command stores the claim if it succeeds. So a refused request writes nothing for its key. If the
 // node fails before it has stored the response, a retry gets the hold and stores its own response.
-func (s *Store) DoHold(c *edge.Call, log *cluster.Client, body []byte, hold Hold) error {
+func (s *Store) DoHold(c *edge.Call, log *replica.Client, body []byte, hold Hold) error {
 	if len(c.Header.Values(header.IdempotencyKey)) == 0 {
 		return s.Do(c, log, body, func() error { return hold.Open(nil) })
 	}
@@ -58,7 +58,7 @@ func (s *Store) DoHold(c *edge.Call, log *cluster.Client, body []byte, hold Hold
 type holdCall struct {
 	*Once
 	Hold
-	log *cluster.Client
+	log *replica.Client
 }
 
 // afterFailure returns failure, unless the request turns out to be a repetition. This node may not have known that, because another node
@@ -109,7 +109,7 @@ func (h *holdCall) complete(claim *state.Idempotency) error {
 	if err == nil {
 		h.markReplayed()
 	}
-	if !cluster.RefusedWith(err, state.CodeNotFound) {
+	if !replica.RefusedWith(err, state.CodeNotFound) {
 		return err
 	}
 	// Another call has ended the claim first, or the hold has just ended.

@@ -28,25 +28,25 @@ import (
 
 	"golang.org/x/crypto/chacha20poly1305"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
-	"sluice/authapi/internal/header"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
 	"sluice/raftfsm/state"
 )
 
 // Store knows which requests with an Idempotency-Key are in flight on this node, and encrypts their responses. It is safe for
 // concurrent use.
 type Store struct {
-	state       cluster.State
+	state       replica.State
 	sealer      credential.Sealer
 	credentials *credential.Store
 	inFlight    inFlight
 }
 
 // New returns a Store. All handlers of a node must share one.
-func New(view cluster.State, sealer credential.Sealer, credentials *credential.Store) *Store {
+func New(view replica.State, sealer credential.Sealer, credentials *credential.Store) *Store {
 	return &Store{state: view, sealer: sealer, credentials: credentials, inFlight: inFlight{scopes: map[[32]byte]struct{}{}}}
 }
 

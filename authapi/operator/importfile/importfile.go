@@ -12,8 +12,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"sluice/authapi/textfile"
 	"sluice/authapi/web"
+	"sluice/raftfsm/base/textfile"
 )
 
 // HeadSize is how many bytes of an import Problem looks at.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
 )
 
 // maxDepth bounds the nesting of a body. The schemas of tools are the deepest that models get, with a few dozen levels.

@@ -13,9 +13,9 @@ import (
 	"github.com/valyala/fasthttp"
 	"golang.org/x/net/http/httpguts"
 
-	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/param"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
 )
 
 // This file reads the values that a caller chooses and a policy can count by. Spellings that an application may take for the same

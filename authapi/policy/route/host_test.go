@@ -3,8 +3,8 @@ package route_test
 import (
 	"testing"
 
-	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/web/header"
 )
 
 func TestHost_MostExactWins(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/web/header"
 )
 
 func TestPattern_NarrowestWins(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
+	"sluice/authapi/web/header"
 )
 
 // Places says where a route's requests have their credential. It is immutable. nil means X-API-Key and Authorization.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/web/header"
 )
 
 // FuzzPlaces compares the removal of a credential from a query with how net/url reads the query.

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // asVictim has this program, started again, begin a run, start processes, and end in the way that is the value.

@@ -10,7 +10,7 @@ import (
 
 	"sluice/bench"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestBenchAccuracy_FindsNothing_Long runs the measurement as a user would, on nodes that say whether they waited.

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestBackup_UnderLoadAndElsewhere_Long takes a backup of a cluster that is written to, restores it into another one, and holds

@@ -15,7 +15,7 @@ import (
 
 	"sluice/bench"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // capacity runs `sluice bench capacity` as a user would, with short steps.

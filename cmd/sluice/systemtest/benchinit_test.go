@@ -17,7 +17,7 @@ import (
 
 	"sluice/bench"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // benchCommand returns `sluice bench` with the words of line as its arguments.

@@ -11,7 +11,7 @@ import (
 
 	"sluice/bench"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // runBench runs `sluice bench run` as a user would.

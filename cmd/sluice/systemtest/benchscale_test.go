@@ -11,7 +11,7 @@ import (
 
 	"sluice/bench/scale"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // benchScale runs one round of a command of `sluice bench` that starts its own clusters, and decodes the report.

@@ -12,7 +12,7 @@ import (
 
 	"sluice/bench"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestBench_FindsANodeWithADomain_Long measures a node whose certificate is not valid for its address.

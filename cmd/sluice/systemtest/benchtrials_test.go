@@ -17,7 +17,7 @@ import (
 	"sluice/bench/balances"
 	"sluice/cmd/sluice/sluicetest"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // boundsWhenBusy replace the bounds that depend on the machine's speed, because other tests share its processors. They still

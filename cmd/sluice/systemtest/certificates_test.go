@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node/nodetest"
 	"sluice/node/nodetest/acmetest"
 	"sluice/node/secret"

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestCheck_IsNeverExceeded_Long spreads the crowd's checks of one key over the nodes: never more than the limit, and all of it in the

@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // checklist takes the runbook's steps for the day when somebody with the secrets leaves.

@@ -19,9 +19,9 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
-	"sluice/node/backupfile"
+	"sluice/limiter/base/longtest"
 	"sluice/node/config"
+	"sluice/raftfsm/backupfile"
 )
 
 // unpackDebug returns the files of an archive, with the profiles decompressed.

@@ -14,7 +14,7 @@ import (
 	"github.com/pb33f/go-yaml"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 func readDeploy(t *testing.T, name string) string {

@@ -16,7 +16,7 @@ import (
 
 	"sluice/cmd/sluice/sluicetest"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestDev_Life_Long walks through what `sluice dev` promises about its directory and its processes.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestGateway_UpstreamKilled_Long kills one of three upstreams under load and starts it again: no client of any node sees an error, of a GET

@@ -17,7 +17,7 @@ import (
 
 	"sluice/cmd/sluice/sluicetest"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // growing is a cluster whose nodes come and go, each with certificates of an authority of its own, under load.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestHTTPS_Long runs a node with a certificate, and lets it read that again at a hangup.

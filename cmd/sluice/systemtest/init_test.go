@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestInit_OneNode_Long follows the three commands, and then grows the node into a cluster.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestInit_NamesAHiddenEdit_Long adds a route to the output of `settings show`, which hides the file's route. Then it edits the file.

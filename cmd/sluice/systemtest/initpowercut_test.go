@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 var restoreAfter = flag.Duration("restore-after", 5*time.Second, "restore_shares_after in TestInit_PowerCut_Long; 0 keeps what init writes")

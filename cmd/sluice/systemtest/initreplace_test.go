@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // hourlyLimit is each key's limit in TestInit_ReplaceAndRebuild_Long.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestInit_OtherUnixUsers_Long runs a node of `sluice init` as one user, and calls it as that user, as root and as a third user.

@@ -19,10 +19,10 @@ import (
 
 	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node"
 	"sluice/node/config"
-	"sluice/node/issuers"
+	"sluice/node/config/issuers"
 	"sluice/node/nodetest"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestKeyCeiling_Long raises a key above its ceiling from the command line, and takes that back.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 var revocations = flag.Int("revocations", 8, "how many revocations TestRevocation_Latency measures")

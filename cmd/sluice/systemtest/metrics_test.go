@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 var alerts = filepath.Join(harness.Repository, "deploy", "prometheus", "alerts.yml")

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestLimit_SurvivesKill_Long spends half of a key's limit, kills a node and starts it again within the same window: what it

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestOperators_ChangesHoldEverywhere_Long disables a user by one node's admin listener and sees how long the others honour the

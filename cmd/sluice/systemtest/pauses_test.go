@@ -18,7 +18,7 @@ import (
 
 	"sluice/cmd/sluice/sluicetest"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 var pauseRounds = flag.Int("pause-rounds", 1, "how often TestPauses_Long repeats each trial")

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestLimit_SeveralPoliciesAreNeverExceeded_Long spends from a limit per second and one per minute of each key and one per day

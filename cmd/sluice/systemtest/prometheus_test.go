@@ -30,12 +30,12 @@ import (
 
 	"sluice/cmd/sluice/sluicetest"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/config/routes"
 	"sluice/node/nodetest"
-	"sluice/node/tomlfile"
-	"sluice/node/tracing/tracingtest"
+	"sluice/node/report/tracing/tracingtest"
 )
 
 // dashboard is what the tests look at of deploy/grafana/sluice.json.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 var raceTries = flag.Int("tries", 200, "how often the tests of races between nodes try")

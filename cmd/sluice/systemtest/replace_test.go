@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestReplace_ThreeNodes_Long spends 4 of 10 and replaces all three nodes, one after another: exactly 6 more pass,

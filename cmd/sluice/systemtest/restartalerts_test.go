@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestRestart_FiresNoAlert_Long restarts nodes with leave_on_stop in turn, while a real Prometheus watches. Clients send only 11

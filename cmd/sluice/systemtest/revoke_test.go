@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 func TestRevocation_HoldsEverywhere(t *testing.T) {

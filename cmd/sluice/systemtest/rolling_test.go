@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // steadyClient sends evenly spaced checks, at 90 % of its limit.

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestRunbook_Restarts_Long replaces secrets as the runbook and docs/operate/secure.md say. After each step every node reads its files again, and

@@ -19,7 +19,7 @@ import (
 
 	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/raftfsm/fsmtest"
 )
 

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // refusedCommand runs a command of an operator that is to fail, and gives its exit code and standard error.

@@ -10,7 +10,7 @@ import (
 
 	"sluice/authapi/apitest/authtest"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestSlowClients_Long attacks a node with 2,000 connections that drip headers and bodies, while a good client goes on.

@@ -15,7 +15,7 @@ import (
 
 	"sluice/cmd/sluice/sluicetest"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 var allSlowDisks = flag.Bool("all-slow-disks", false, "whether TestSlowDisk_Long tries every delay, for a minute each")

@@ -14,10 +14,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/standard-webhooks/standard-webhooks/libraries/go"
+	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // keyReceiver notes the keys whose creation a webhook reports. While it is down, it closes connections without an answer.

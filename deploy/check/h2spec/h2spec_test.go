@@ -26,7 +26,7 @@ import (
 	"github.com/summerwind/h2spec/spec"
 
 	"sluice/cmd/sluice/sluicetest"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 func TestMain(m *testing.M) {

@@ -5,7 +5,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"sluice/limiter/durable"
+	"sluice/limiter/base/durable"
 )
 
 // CleanShutdownName is the name of the file that stores the [CleanShutdown] note.

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"sluice/limiter/durable"
+	"sluice/limiter/base/durable"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/wire"
 )

@@ -5,12 +5,12 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"sluice/limiter/base/longtest"
 	"sluice/limiter/internal/ledger"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/sim"
 	"sluice/limiter/internal/table"
 	"sluice/limiter/internal/wire"
-	"sluice/limiter/longtest"
 )
 
 // tellers are ledgers joined without loss or delay; it counts what each sends.

@@ -3,13 +3,13 @@ package ledger_test
 import (
 	"testing"
 
+	"sluice/limiter/base/longtest"
 	"sluice/limiter/internal/ledger"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/sim"
 	"sluice/limiter/internal/table"
 	"sluice/limiter/internal/tokenbucket"
 	"sluice/limiter/internal/wire"
-	"sluice/limiter/longtest"
 )
 
 // bigCluster is a cluster at rest in the middle of a window.

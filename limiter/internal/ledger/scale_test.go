@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"testing"
 
+	"sluice/limiter/base/longtest"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/sim"
-	"sluice/limiter/longtest"
 )
 
 // Large clusters: the limit holds, hardly anything of it is wasted, and what a node sends grows no faster than

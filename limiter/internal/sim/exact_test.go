@@ -5,10 +5,10 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"sluice/limiter/base/longtest"
 	"sluice/limiter/internal/ledger"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/wire"
-	"sluice/limiter/longtest"
 )
 
 // noHeuristics makes a ledger decide and gossip as a node does that has none of them.

@@ -3,9 +3,9 @@ package sim
 import (
 	"testing"
 
+	"sluice/limiter/base/longtest"
 	"sluice/limiter/internal/ledger"
 	"sluice/limiter/internal/rule"
-	"sluice/limiter/longtest"
 )
 
 // without names the fault that each safeguard prevents.

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/limiter/base/longtest"
 	"sluice/limiter/internal/rule"
-	"sluice/limiter/longtest"
 )
 
 func TestLedger_NeverOver(t *testing.T) {

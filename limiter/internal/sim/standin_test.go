@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"sluice/limiter/base/longtest"
 	"sluice/limiter/internal/clock"
 	"sluice/limiter/internal/ledger"
 	"sluice/limiter/internal/mapped"
@@ -13,7 +14,6 @@ import (
 	"sluice/limiter/internal/standin"
 	"sluice/limiter/internal/table"
 	"sluice/limiter/internal/wire"
-	"sluice/limiter/longtest"
 )
 
 // restarts adds orderly restarts to a simulation, as limiter.StandIns and package departure carry them out. While a stand-in holds

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"testing"
 
+	"sluice/limiter/base/longtest"
 	"sluice/limiter/internal/ledger"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/wire"
-	"sluice/limiter/longtest"
 )
 
 // edgeSchedule drains a sliding window again and again, about one window after an earlier drain, while faults occur. All nodes have

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"testing"
 
+	"sluice/limiter/base/longtest"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/wire"
-	"sluice/limiter/longtest"
 )
 
 // tokenClient sends requests to a token bucket of a connected cluster, and keeps one ideal, central bucket beside it. The ideal

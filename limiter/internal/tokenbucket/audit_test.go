@@ -3,13 +3,13 @@ package tokenbucket_test
 import (
 	"testing"
 
+	"sluice/limiter/base/longtest"
 	"sluice/limiter/internal/ledger"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/sim"
 	"sluice/limiter/internal/table"
 	"sluice/limiter/internal/tokenbucket"
 	"sluice/limiter/internal/wire"
-	"sluice/limiter/longtest"
 )
 
 // tellAgain lets every node say of all its token buckets what it counts, once the others' clocks are known.

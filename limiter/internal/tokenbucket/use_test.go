@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"testing"
 
+	"sluice/limiter/base/longtest"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/sim"
-	"sluice/limiter/longtest"
 )
 
 // pourTokens asks a token bucket of a resting cluster for more than it has for some seconds, and gives what passed and what

@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"testing"
 
+	"sluice/limiter/base/longtest"
 	"sluice/limiter/internal/ledger"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/sim"
 	"sluice/limiter/internal/table"
 	"sluice/limiter/internal/window"
 	"sluice/limiter/internal/wire"
-	"sluice/limiter/longtest"
 )
 
 // aftermath lets the updates about a violation spread, as it does in a cluster that lives on, and returns what the auditors found.

@@ -17,8 +17,8 @@ import (
 	"sluice/authapi/web"
 	"sluice/node/admin/consolesession"
 	"sluice/node/adminapi"
-	"sluice/node/privilege"
-	"sluice/node/trust"
+	"sluice/node/config/privilege"
+	"sluice/node/config/trust"
 )
 
 // Access decides who may call the admin listener. It is safe for concurrent use, and its tokens can be replaced.

@@ -15,8 +15,9 @@ import (
 	"time"
 
 	"sluice/node/adminapi"
+	"sluice/node/base/tomlfile"
+	"sluice/node/config/trust"
 	"sluice/node/secret"
-	"sluice/node/trust"
 )
 
 func accessOf(t *testing.T, c trust.AdminConfig) *Access {
@@ -165,7 +166,7 @@ var adminRoles = map[string]adminapi.Role{
 func TestAdminRoutes_EachWithEachRole(t *testing.T) {
 	t.Parallel()
 	read, operate := secret.New(), secret.New()
-	a := accessOf(t, trust.AdminConfig{LocalRole: "none", ReadToken: secret.Secret(read), Token: secret.Secret(operate)})
+	a := accessOf(t, trust.AdminConfig{LocalRole: "none", ReadToken: tomlfile.Secret(read), Token: tomlfile.Secret(operate)})
 	var routes []Route
 	seen := map[string]bool{}
 	for _, e := range adminapi.Endpoints() {
@@ -246,7 +247,7 @@ func TestAdminAccess_LocalRole(t *testing.T) {
 		{"operate", "@", true, "X-Forwarded-For", 401},
 		{"operate", "@", false, "", 401},
 	} {
-		a := accessOf(t, trust.AdminConfig{LocalRole: test.local, Token: secret.Secret(token)})
+		a := accessOf(t, trust.AdminConfig{LocalRole: test.local, Token: tomlfile.Secret(token)})
 		r := httptest.NewRequest(http.MethodPost, "http://localhost/v1/thing", nil)
 		r.RemoteAddr = test.path
 		if test.socket {
@@ -281,7 +282,7 @@ func TestAdminAccess_TokensAreReplaced(t *testing.T) {
 		}
 	}
 	write(old)
-	cfg := trust.AdminConfig{TokenFile: file, ReadToken: secret.Secret(third)}
+	cfg := trust.AdminConfig{TokenFile: file, ReadToken: tomlfile.Secret(third)}
 	a := accessOf(t, cfg)
 	write(fresh, "", old)
 	if err := a.Load(cfg); err != nil {

@@ -28,11 +28,11 @@ import (
 	"strings"
 	"time"
 
-	"sluice/authapi/cluster"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
-	"sluice/node/consensus"
-	"sluice/node/peer"
+	"sluice/node/cluster/consensus"
+	"sluice/node/cluster/peer"
 	"sluice/raftfsm/state"
 )
 
@@ -67,8 +67,8 @@ func NewMux(access *Access, log *slog.Logger, routes []Route) http.Handler {
 				refuse(w, p)
 				return
 			}
-			changes := new(cluster.Changes)
-			ctx := cluster.WithChanges(withOperator(r.Context(), access.operator(r)), changes)
+			changes := new(replica.Changes)
+			ctx := replica.WithChanges(withOperator(r.Context(), access.operator(r)), changes)
 			err := route.Handler(w, r.WithContext(ctx))
 			if err == nil {
 				return

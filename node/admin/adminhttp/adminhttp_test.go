@@ -13,10 +13,11 @@ import (
 
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
+	"sluice/node/base/tomlfile"
+	"sluice/node/cluster/peer"
 	"sluice/node/config"
-	"sluice/node/peer"
+	"sluice/node/config/trust"
 	"sluice/node/secret"
-	"sluice/node/trust"
 	"sluice/raftfsm/state"
 )
 
@@ -24,7 +25,7 @@ func TestAdminAccess_WhoMayCall(t *testing.T) {
 	t.Parallel()
 	token := secret.New()
 	without := accessOf(t, trust.AdminConfig{LocalRole: "operate"})
-	with := accessOf(t, trust.AdminConfig{LocalRole: "operate", Token: secret.Secret(token)})
+	with := accessOf(t, trust.AdminConfig{LocalRole: "operate", Token: tomlfile.Secret(token)})
 	for _, test := range []struct {
 		name, peer, host, header, value string
 		none, set                       int // status without a token configured and with one; 0: may call

@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"time"
 
-	"sluice/node/config/netname"
-	"sluice/node/trust"
+	"sluice/node/base/netname"
+	"sluice/node/config/trust"
 )
 
 // Listen opens the operators' listener, without TLS.

@@ -10,8 +10,8 @@ import (
 
 	"sluice/authapi/operator"
 	"sluice/node/adminapi"
-	"sluice/node/logging"
-	"sluice/node/privilege"
+	"sluice/node/base/logging"
+	"sluice/node/config/privilege"
 )
 
 type operatorKey struct{}

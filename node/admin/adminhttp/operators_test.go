@@ -18,9 +18,10 @@ import (
 
 	"sluice/authapi/operator"
 	"sluice/node/adminapi"
-	"sluice/node/privilege"
+	"sluice/node/base/tomlfile"
+	"sluice/node/config/privilege"
+	"sluice/node/config/trust"
 	"sluice/node/secret"
-	"sluice/node/trust"
 )
 
 // TestOperators_HaveNames calls the listener in each way that names its caller, and looks at what the audit log gets.
@@ -36,7 +37,7 @@ func TestOperators_HaveNames(t *testing.T) {
 	}
 	ada, old, mailer, viewer, nameless := secret.New(), secret.New(), secret.New(), secret.New(), secret.New()
 	ci := secret.New()
-	cfg := trust.AdminConfig{LocalRole: "operate", Token: secret.Secret(nameless), Tokens: []privilege.Entry{
+	cfg := trust.AdminConfig{LocalRole: "operate", Token: tomlfile.Secret(nameless), Tokens: []privilege.Entry{
 		{Name: "ada", File: file("ada", ada, old)},
 		{Name: "mailer", File: file("mailer", mailer), Calls: []string{"POST /v1/users/{user}/password"}},
 		{Name: "ci", File: file("ci", ci), Calls: []string{"PUT /v1/settings"}},

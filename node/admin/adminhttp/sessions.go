@@ -6,12 +6,12 @@ import (
 	"strings"
 	"time"
 
-	"sluice/authapi/console"
 	"sluice/authapi/web"
+	"sluice/authapi/web/console"
 	"sluice/node/admin/consolesession"
 	"sluice/node/adminapi"
-	"sluice/node/config/netname"
-	"sluice/node/privilege"
+	"sluice/node/base/netname"
+	"sluice/node/config/privilege"
 )
 
 // How the console's sessions get their rights. Package consolesession keeps the sessions themselves.

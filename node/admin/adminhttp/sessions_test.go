@@ -7,7 +7,7 @@ import (
 
 	"sluice/node/admin/consolesession"
 	"sluice/node/adminapi"
-	"sluice/node/trust"
+	"sluice/node/config/trust"
 )
 
 func TestSession_ThroughAPublishedPort(t *testing.T) {

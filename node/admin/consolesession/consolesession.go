@@ -24,8 +24,8 @@ import (
 	"sync"
 	"time"
 
+	"sluice/node/cluster/peer"
 	"sluice/node/datadir"
-	"sluice/node/peer"
 )
 
 // How long a session and a link are valid.

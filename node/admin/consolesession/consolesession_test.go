@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"sluice/node/cluster/peer"
 	"sluice/node/datadir"
-	"sluice/node/peer"
 )
 
 func alone(t testing.TB, key byte) (*Store, *time.Time) {

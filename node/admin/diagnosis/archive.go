@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"sluice/node/logging"
-	"sluice/node/peer"
+	"sluice/node/base/logging"
+	"sluice/node/cluster/peer"
 )
 
 const summaryFile = "summary.json"

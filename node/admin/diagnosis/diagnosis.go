@@ -21,8 +21,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/node/cluster/peer"
 	"sluice/node/datadir"
-	"sluice/node/peer"
 )
 
 // How long the processor is profiled by default, and at most.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"sluice/node/peer"
+	"sluice/node/cluster/peer"
 )
 
 func TestCollect_BrokenSourcesSpareTheOthers(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
-	"sluice/node/logging"
+	"sluice/node/base/logging"
 )
 
 // This file has the settings that apply to all requests of a route, whichever rule covers them.

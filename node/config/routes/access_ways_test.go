@@ -21,8 +21,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/grpcapi"
-	"sluice/limiter/longtest"
+	"sluice/authapi/check/grpcapi"
+	"sluice/limiter/base/longtest"
 	"sluice/node/config"
 	"sluice/raftfsm/state"
 )

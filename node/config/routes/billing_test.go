@@ -12,7 +12,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/limiter/quota"
 	"sluice/node/config"
 	"sluice/raftfsm/state"

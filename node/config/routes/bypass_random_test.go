@@ -14,7 +14,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node/config"
 	"sluice/raftfsm/state"
 )

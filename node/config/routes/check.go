@@ -13,10 +13,10 @@ import (
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
-	"sluice/node/config/netname"
-	"sluice/node/logging"
+	"sluice/node/base/logging"
+	"sluice/node/base/netname"
+	"sluice/node/base/tomlfile"
 	"sluice/node/secret"
-	"sluice/node/tomlfile"
 )
 
 // ResourceName matches the part of a scope before the colon.

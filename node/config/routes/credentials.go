@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"sluice/authapi/policy/route"
-	"sluice/node/internal/finding"
+	"sluice/node/base/finding"
 )
 
 // This file has the two meanings of an empty list of credentials. Left out, the list always stands for the default places.

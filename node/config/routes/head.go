@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"slices"
 
-	"sluice/node/internal/finding"
+	"sluice/node/base/finding"
 )
 
 // headFindings names the rules for HEAD that follow a rule for GET, which covers HEAD too.

@@ -3,7 +3,7 @@ package routes
 import (
 	"slices"
 
-	"sluice/node/tomlfile"
+	"sluice/node/base/tomlfile"
 )
 
 // This file names what operators write in vain: fields that the live settings hide.

@@ -6,7 +6,7 @@ import (
 	"sluice/authapi/policy/route"
 	"sluice/limiter"
 	"sluice/limiter/calendar"
-	"sluice/node/tomlfile"
+	"sluice/node/base/tomlfile"
 )
 
 // IsTemplate reports whether the path has a segment {name} that matches any text.

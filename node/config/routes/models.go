@@ -8,7 +8,7 @@ import (
 
 	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
-	"sluice/node/internal/finding"
+	"sluice/node/base/finding"
 	"sluice/node/secret"
 )
 

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/node/base/finding"
 	"sluice/node/config/routes"
-	"sluice/node/internal/finding"
 	"sluice/raftfsm/state"
 )
 

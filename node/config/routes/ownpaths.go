@@ -7,7 +7,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/policy/route"
-	"sluice/node/internal/finding"
+	"sluice/node/base/finding"
 )
 
 // below reports whether p is prefix or in it, by whole segments.

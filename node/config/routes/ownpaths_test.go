@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/node/base/finding"
 	"sluice/node/config/routes"
-	"sluice/node/internal/finding"
 )
 
 func TestNotes_WildcardHosts(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"sluice/authapi/policy/route"
-	"sluice/node/tomlfile"
+	"sluice/node/base/tomlfile"
 )
 
 var entryFields = tomlfile.FieldNames(reflect.TypeFor[Entry]())

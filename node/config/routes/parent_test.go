@@ -15,10 +15,10 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy/route"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/config/routes"
 	"sluice/node/secret"
-	"sluice/node/tomlfile"
 	"sluice/raftfsm/state"
 )
 

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"slices"
 
-	"sluice/node/internal/finding"
+	"sluice/node/base/finding"
 )
 
 // preflightFindings names the routes whose rules undo their forward_preflights = true.

@@ -15,8 +15,8 @@ import (
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
+	"sluice/node/base/tomlfile"
 	"sluice/node/secret"
-	"sluice/node/tomlfile"
 )
 
 // Entry is one [[routes]] entry. The fields after Upstreams apply only to routes with upstreams.

@@ -16,11 +16,11 @@ import (
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
+	"sluice/node/base/finding"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/config/routes"
-	"sluice/node/internal/finding"
 	"sluice/node/secret"
-	"sluice/node/tomlfile"
 )
 
 // minimal is the shortest valid configuration, except for the secrets.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"sluice/authapi/policy/route"
-	"sluice/node/internal/finding"
+	"sluice/node/base/finding"
 )
 
 // This file finds the settings that requests lose because a change gives them to a new route. No row of effects shows those.

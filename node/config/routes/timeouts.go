@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"sluice/node/internal/finding"
-	"sluice/node/tomlfile"
+	"sluice/node/base/finding"
+	"sluice/node/base/tomlfile"
 )
 
 // ShippedTimeout is the longest timeout of a route that the balancer files, the systemd unit and the chart in deploy/ allow for.

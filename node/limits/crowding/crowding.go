@@ -19,10 +19,10 @@ import (
 	"sluice/authapi"
 	"sluice/limiter"
 	"sluice/node/adminapi"
+	"sluice/node/cluster/peer"
 	"sluice/node/datadir"
 	"sluice/node/limits"
 	"sluice/node/membership"
-	"sluice/node/peer"
 	"sluice/raftfsm"
 )
 

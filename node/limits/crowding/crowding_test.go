@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/authapi/explain"
 	"sluice/authapi/operator"
-	"sluice/limiter/longtest"
+	"sluice/authapi/operator/explain"
+	"sluice/limiter/base/longtest"
 	"sluice/node/adminapi"
 	"sluice/node/nodetest"
 )

@@ -10,16 +10,16 @@ import (
 	"strings"
 	"time"
 
-	"sluice/authapi/cluster"
+	"sluice/authapi/account/organization"
 	"sluice/authapi/operator"
-	"sluice/authapi/organization"
 	"sluice/authapi/policy"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/node/adminapi"
-	"sluice/node/logging"
+	"sluice/node/base/logging"
+	"sluice/node/cluster/peer"
 	"sluice/node/membership"
-	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 
@@ -96,11 +96,11 @@ func (s *Service) resolve(subject string) (target, error) {
 	if err != nil {
 		return target{}, err
 	}
-	t, id := target{kind: cluster.KindUser}, user.ID
+	t, id := target{kind: replica.KindUser}, user.ID
 	switch {
 	case org != nil:
 		if id = org.Tenant(); id == org.ID {
-			t.kind, t.organization = cluster.KindOrganization, org.ID
+			t.kind, t.organization = replica.KindOrganization, org.ID
 		}
 	case isNotFound(userErr):
 		return target{}, web.NewAdminProblem(http.StatusNotFound, "not_found", "there is no such organization or user; name an organization or a deleted user by its id")

@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"strconv"
 
-	"sluice/node/peer"
+	"sluice/node/cluster/peer"
 )
 
 // Paths of the calls around leaving.

@@ -10,8 +10,8 @@ import (
 	"sync"
 
 	"sluice/limiter"
+	"sluice/node/cluster/peer"
 	"sluice/node/datadir"
-	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 

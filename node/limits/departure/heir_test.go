@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"sluice/limiter"
+	"sluice/node/cluster/peer"
 	"sluice/node/datadir"
-	"sluice/node/peer"
 )
 
 // Parts get lost, come twice, and a sender begins anew: what is stored is whole, and stored once.

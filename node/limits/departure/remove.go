@@ -11,10 +11,10 @@ import (
 	"sluice/authapi/operator"
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
+	"sluice/node/base/wait"
+	"sluice/node/cluster/peer"
 	"sluice/node/datadir"
 	"sluice/node/membership"
-	"sluice/node/peer"
-	"sluice/node/wait"
 	"sluice/raftfsm/state"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"sluice/limiter"
-	"sluice/node/peer"
-	"sluice/node/wait"
+	"sluice/node/base/wait"
+	"sluice/node/cluster/peer"
 	"sluice/raftfsm/shares"
 	"sluice/raftfsm/state"
 )

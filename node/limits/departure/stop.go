@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"sluice/limiter"
+	"sluice/node/base/wait"
 	"sluice/node/datadir"
 	"sluice/node/membership"
-	"sluice/node/wait"
 	"sluice/raftfsm/shares"
 	"sluice/raftfsm/state"
 )

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
-	"sluice/authapi/prepaid"
-	"sluice/limiter/longtest"
+	"sluice/authapi/billing/prepaid"
+	"sluice/limiter/base/longtest"
 	"sluice/node/config"
 	"sluice/node/nodetest"
 )

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"sluice/limiter/quota"
-	"sluice/node/wait"
+	"sluice/node/base/wait"
 	"sluice/raftfsm/state"
 )
 

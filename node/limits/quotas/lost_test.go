@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/authapi/prepaid"
-	"sluice/limiter/longtest"
+	"sluice/authapi/billing/prepaid"
+	"sluice/limiter/base/longtest"
 	"sluice/limiter/quota"
 	"sluice/node/adminapi"
 	"sluice/node/config"

@@ -11,8 +11,8 @@ import (
 
 	"sluice/authapi/policy"
 	"sluice/limiter/quota"
-	"sluice/node/consensus"
-	"sluice/node/wait"
+	"sluice/node/base/wait"
+	"sluice/node/cluster/consensus"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"sluice/limiter"
-	"sluice/node/consensus"
-	"sluice/node/wait"
+	"sluice/node/base/wait"
+	"sluice/node/cluster/consensus"
 	"sluice/raftfsm/state"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"sluice/limiter/calendar"
 	"sluice/limiter/quota"
-	"sluice/node/wait"
+	"sluice/node/base/wait"
 	"sluice/raftfsm/state"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"sluice/limiter"
 	"sluice/node/adminapi"
-	"sluice/node/tomlfile"
-	"sluice/node/wait"
+	"sluice/node/base/tomlfile"
+	"sluice/node/base/wait"
 	"sluice/raftfsm/state"
 )
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"sluice/limiter"
-	"sluice/node/peer"
+	"sluice/node/cluster/peer"
 	"sluice/raftfsm/state"
 )
 

@@ -18,14 +18,14 @@ import (
 	"time"
 
 	"sluice/limiter"
+	"sluice/node/base/tomlfile"
+	"sluice/node/cluster/consensus"
+	"sluice/node/cluster/peer"
 	"sluice/node/config"
-	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/limits"
 	"sluice/node/membership"
-	"sluice/node/peer"
 	"sluice/node/settings"
-	"sluice/node/tomlfile"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )

@@ -15,10 +15,10 @@ import (
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/node/adminapi"
-	"sluice/node/consensus"
+	"sluice/node/base/wait"
+	"sluice/node/cluster/consensus"
 	"sluice/node/datadir"
 	"sluice/node/membership"
-	"sluice/node/wait"
 	"sluice/raftfsm/shares"
 	"sluice/raftfsm/state"
 )

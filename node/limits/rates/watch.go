@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"sluice/authapi/cluster"
+	"sluice/authapi/replica"
 	"sluice/limiter"
 	"sluice/node/adminapi"
-	"sluice/node/wait"
+	"sluice/node/base/wait"
 )
 
 const (
@@ -50,8 +50,8 @@ func (s *Service) Watch(ctx context.Context) {
 
 // Health returns a check that is degraded while a loss lasts. It lags by up to a second. It never fails, because all nodes
 // would fail it together.
-func (s *Service) Health() cluster.HealthCheck {
-	c := cluster.HealthCheck{Name: Check}
+func (s *Service) Health() replica.HealthCheck {
+	c := replica.HealthCheck{Name: Check}
 	if text := s.degraded.Load(); text != nil {
 		c.Degraded = *text
 	}

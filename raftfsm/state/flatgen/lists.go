@@ -30,7 +30,7 @@ package quota
 import (
 "time"
 
-"sluice/limiter/balance"
+"sluice/limiter/quota/balance"
 "sluice/limiter/calendar"
 "sluice/limiter/internal/rule"
 )

@@ -10,11 +10,11 @@ import (
 	"slices"
 	"time"
 
-	"sluice/authapi/cluster"
+	"sluice/authapi/replica"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
-	"sluice/node/webhook"
+	"sluice/node/report/webhook"
 )
 
 // AuditCommand is `sluice audit`.
@@ -93,7 +93,7 @@ func (c *AuditCommand) warnOfFilters(env shell.Env) {
 	}
 }
 
-func writeEvent(w io.Writer, e *cluster.AuditEntry) error {
+func writeEvent(w io.Writer, e *replica.AuditEntry) error {
 	detail := ""
 	for _, name := range slices.Sorted(maps.Keys(e.Detail)) {
 		detail += fmt.Sprintf(" %s=%q", name, e.Detail[name])

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/billing/prepaid"
 	"sluice/authapi/operator"
-	"sluice/authapi/prepaid"
 	"sluice/authapi/web"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"

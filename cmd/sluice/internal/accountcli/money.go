@@ -6,8 +6,8 @@ import (
 	"io"
 	"net/url"
 
+	"sluice/authapi/billing/prepaid"
 	"sluice/authapi/operator"
-	"sluice/authapi/prepaid"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/billing/owner"
 	"sluice/authapi/operator"
-	"sluice/authapi/owner"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"

@@ -14,9 +14,9 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"sluice/authapi/account/organization"
+	"sluice/authapi/billing/owner"
 	"sluice/authapi/operator"
-	"sluice/authapi/organization"
-	"sluice/authapi/owner"
 	"sluice/authapi/web"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"

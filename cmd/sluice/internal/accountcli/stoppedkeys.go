@@ -5,7 +5,7 @@ import (
 	"net/url"
 
 	"sluice/authapi/account"
-	"sluice/authapi/organization"
+	"sluice/authapi/account/organization"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"

@@ -3,7 +3,7 @@ package adminclient
 import (
 	"fmt"
 
-	"sluice/authapi/organization"
+	"sluice/authapi/account/organization"
 	"sluice/cmd/sluice/internal/shell"
 )
 

@@ -19,8 +19,8 @@ import (
 	"sluice/authapi/web"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
-	"sluice/node/tomlfile"
 )
 
 // MaxAnswer bounds what is read of an answer.

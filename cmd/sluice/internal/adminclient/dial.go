@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/secret"
-	"sluice/node/tomlfile"
 )
 
 // adminTarget is a listener to call.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/internal/shell"
-	"sluice/limiter/durable"
+	"sluice/limiter/base/durable"
 	"sluice/node/adminapi"
 )
 

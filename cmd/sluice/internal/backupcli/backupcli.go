@@ -18,9 +18,9 @@ import (
 
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
-	"sluice/limiter/durable"
+	"sluice/limiter/base/durable"
 	"sluice/node/adminapi"
-	"sluice/node/backupfile"
+	"sluice/raftfsm/backupfile"
 )
 
 // backupTimeout is how long a backup or a restore may take unless --timeout says otherwise.

@@ -7,7 +7,7 @@ import (
 
 	"sluice/authapi/operator"
 	"sluice/cmd/sluice/internal/shell"
-	"sluice/node/backupfile"
+	"sluice/raftfsm/backupfile"
 )
 
 // The flags are pointers, so that an empty value differs from a missing flag.

@@ -9,7 +9,7 @@ import (
 	"filippo.io/age"
 
 	"sluice/cmd/sluice/internal/shell"
-	"sluice/node/backupfile"
+	"sluice/raftfsm/backupfile"
 )
 
 // input is a backup that a command reads once, with the keys that may decrypt it.

@@ -13,7 +13,7 @@ import (
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
-	"sluice/node/backupfile"
+	"sluice/raftfsm/backupfile"
 )
 
 // RestoreCommand is `sluice restore`.

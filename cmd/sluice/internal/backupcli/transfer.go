@@ -18,11 +18,11 @@ import (
 
 	"sluice/authapi/operator"
 	"sluice/authapi/operator/importfile"
-	"sluice/authapi/textfile"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
-	"sluice/limiter/durable"
+	"sluice/limiter/base/durable"
 	"sluice/node/adminapi"
+	"sluice/raftfsm/base/textfile"
 )
 
 // transferTimeout is how long an import or export may take unless --timeout says otherwise.

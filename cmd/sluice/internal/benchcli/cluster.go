@@ -14,9 +14,9 @@ import (
 	"sluice/bench"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/admin/history"
 	"sluice/node/adminapi"
-	"sluice/node/config/netname"
-	"sluice/node/metrics/history"
+	"sluice/node/base/netname"
 	"sluice/node/secret"
 )
 

@@ -6,9 +6,9 @@ import (
 	"io"
 	"os"
 
-	"sluice/authapi/textfile"
 	"sluice/bench"
 	"sluice/cmd/sluice/internal/shell"
+	"sluice/raftfsm/base/textfile"
 )
 
 type benchCompareCommand struct {

@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/internal/cli"
-	"sluice/limiter/longtest"
-	"sluice/node/backupfile"
+	"sluice/limiter/base/longtest"
 	"sluice/node/config"
 	"sluice/node/datadir"
 	"sluice/node/nodetest"
+	"sluice/raftfsm/backupfile"
 )
 
 // A power cut discards the state, and leaves any earlier version of the commit index. One node of two then starts, twice.

@@ -19,8 +19,8 @@ import (
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
 	"sluice/cmd/sluice/internal/shell"
-	"sluice/node/backupfile"
 	"sluice/node/nodetest"
+	"sluice/raftfsm/backupfile"
 )
 
 // goldenBackup is a backup of a state with one user.

@@ -18,9 +18,9 @@ import (
 	"sluice/cmd/sluice/internal/clitest"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
-	"sluice/node/backupfile"
 	"sluice/node/config"
 	"sluice/node/nodetest"
+	"sluice/raftfsm/backupfile"
 )
 
 // nodeWithKey starts a single node that can open the backups of every other such node.

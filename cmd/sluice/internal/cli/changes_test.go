@@ -10,7 +10,7 @@ import (
 	"github.com/alecthomas/kong"
 
 	"sluice/cmd/sluice/internal/cli"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // changeCase is one command line in a new [shop]. All its texts can have the shop's names.

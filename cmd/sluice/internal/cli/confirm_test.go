@@ -13,13 +13,14 @@ import (
 	"testing/iotest"
 	"time"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/operator"
+	"sluice/authapi/replica"
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
 	"sluice/cmd/sluice/internal/shell"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node"
+	"sluice/node/base/tomlfile"
 	"sluice/node/nodetest"
 	"sluice/node/secret"
 	"sluice/raftfsm/state"
@@ -187,7 +188,7 @@ func TestLevel_RisesAfterAQuestion(t *testing.T) {
 		t.Errorf("after a no: code %d, %q; want %d, %q", code, stderr, cli.ExitFailed, question)
 	}
 	// The leader would raise the level for this command, which no handler has checked.
-	public := cluster.WithLevelGuard(nodetest.Context(t), cluster.KeepLevel)
+	public := replica.WithLevelGuard(nodetest.Context(t), replica.KeepLevel)
 	if _, err := m.Node.Cluster().Propose(public, nodetest.RequestID(), state.ForceLevel{Level: state.Level}); err == nil {
 		t.Error("a command of the newest level from the public API has reached the log, want a refusal")
 	}
@@ -223,7 +224,7 @@ func TestLevel_RiseIsReportedWithoutATerminal_Long(t *testing.T) {
 func TestLevel_RisesForARestoreOnlyWithYes_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	sharedKey := nodetest.WithSecretsKey(secret.Secret(secret.New()))
+	sharedKey := nodetest.WithSecretsKey(tomlfile.Secret(secret.New()))
 	source := nodetest.Start(t, 1, sharedKey).Members[0]
 	nodetest.WaitFor(t, "the newest level", func() error { return checkLevel(source, state.Level) })
 	backup := filepath.Join(t.TempDir(), "backup")

@@ -8,7 +8,7 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"sluice/node/tomlfile"
+	"sluice/node/base/tomlfile"
 )
 
 // decodeDuration reads a flag of the type time.Duration as the configuration would.

@@ -9,7 +9,7 @@ import (
 	"github.com/alecthomas/kong"
 
 	"sluice/cmd/sluice/internal/shell"
-	"sluice/node/tomlfile"
+	"sluice/node/base/tomlfile"
 )
 
 // description opens the program's help. Kong keeps the indented lines as they are.

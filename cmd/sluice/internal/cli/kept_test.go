@@ -10,8 +10,8 @@ import (
 	"sync"
 	"testing"
 
-	"sluice/authapi/organization"
-	"sluice/authapi/prepaid"
+	"sluice/authapi/account/organization"
+	"sluice/authapi/billing/prepaid"
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
 	"sluice/node/adminapi"

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/authapi/organization"
+	"sluice/authapi/account/organization"
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
 )

@@ -10,10 +10,10 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"sluice/authapi/effects"
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
 	"sluice/node/adminapi"
+	"sluice/node/effects"
 	"sluice/node/nodetest"
 )
 

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi/explain"
+	"sluice/authapi/operator/explain"
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
 	"sluice/cmd/sluice/internal/shell"

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi/explain"
-	"sluice/authapi/refusal"
+	"sluice/authapi/edge/refusal"
+	"sluice/authapi/operator/explain"
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
 	"sluice/node/nodetest"

@@ -10,9 +10,9 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"sluice/authapi/organization"
+	"sluice/authapi/account/organization"
 	"sluice/cmd/sluice/internal/cli"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/node/nodetest"
 	"sluice/raftfsm/fsmtest"
 	"sluice/raftfsm/state"

@@ -140,7 +140,7 @@ func TestGrow_NamesThePathsThatTheApplicationLoses(t *testing.T) {
 		t.Errorf("the new node's api_hosts lacks %s", want)
 	}
 
-	documents, err := filepath.Glob("../../../../authapi/openapi/*.json")
+	documents, err := filepath.Glob("../../../../authapi/web/openapi/*.json")
 	if err != nil || len(documents) == 0 {
 		t.Fatalf("found no OpenAPI documents: %v", err)
 	}

@@ -10,7 +10,7 @@ import (
 
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
-	"sluice/node/membership/recovery"
+	"sluice/node/backup/recovery"
 	"sluice/node/nodetest"
 	"sluice/node/secret"
 )

@@ -19,10 +19,10 @@ import (
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
 	"sluice/cmd/sluice/internal/shell"
-	"sluice/node/backupfile"
 	"sluice/node/datadir"
 	"sluice/node/nodetest"
 	"sluice/node/secret"
+	"sluice/raftfsm/backupfile"
 	"sluice/raftfsm/state"
 )
 

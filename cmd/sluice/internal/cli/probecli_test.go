@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
 	"sluice/node/adminapi"

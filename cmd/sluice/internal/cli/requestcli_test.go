@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"sluice/authapi/explain"
-	"sluice/authapi/requestlog"
+	"sluice/authapi/operator/explain"
+	"sluice/authapi/traffic/requestlog"
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
 	"sluice/node/adminapi"

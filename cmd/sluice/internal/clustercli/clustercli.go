@@ -22,7 +22,7 @@ import (
 	"sluice/cmd/sluice/internal/nodecli"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
-	"sluice/node/config/netname"
+	"sluice/node/base/netname"
 )
 
 // Command is `sluice cluster`.

@@ -12,8 +12,8 @@ import (
 
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/admin/history"
 	"sluice/node/adminapi"
-	"sluice/node/metrics/history"
 )
 
 type clusterFiguresCommand struct {

@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
-	"sluice/node/tomlfile"
 )
 
 const (

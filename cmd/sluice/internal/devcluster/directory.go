@@ -14,7 +14,7 @@ import (
 	"github.com/pelletier/go-toml/v2"
 
 	"sluice/cmd/sluice/internal/shell"
-	"sluice/limiter/durable"
+	"sluice/limiter/base/durable"
 	"sluice/node/config"
 	"sluice/node/secret"
 )

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/account/organization"
 	"sluice/authapi/operator"
-	"sluice/authapi/organization"
 	"sluice/authapi/policy/advice"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"sluice/authapi/organization"
+	"sluice/authapi/account/organization"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/node/adminapi"
 )

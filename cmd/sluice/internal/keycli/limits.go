@@ -8,12 +8,12 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/account/organization"
 	"sluice/authapi/operator"
-	"sluice/authapi/organization"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
-	"sluice/node/tomlfile"
+	"sluice/node/base/tomlfile"
 )
 
 // defaultWindow is the window of a new limit, in seconds.

@@ -8,7 +8,7 @@ import (
 	"net/url"
 	"slices"
 
-	"sluice/authapi/usage"
+	"sluice/authapi/billing/usage"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"

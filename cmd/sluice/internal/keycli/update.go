@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"sluice/authapi/organization"
+	"sluice/authapi/account/organization"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"sluice/authapi/usage"
+	"sluice/authapi/billing/usage"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"

@@ -6,7 +6,7 @@ import (
 	"io"
 	"strings"
 
-	"sluice/authapi/keycheck"
+	"sluice/authapi/check/keycheck"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"

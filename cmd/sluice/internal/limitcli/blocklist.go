@@ -10,9 +10,9 @@ import (
 	"strings"
 	"unicode"
 
-	"sluice/authapi/textfile"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
+	"sluice/raftfsm/base/textfile"
 )
 
 // maxListBytes is enough for the longest list that a call takes, with a long comment on each line.

@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"io"
 
-	"sluice/authapi/effects"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/preview"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
 	"sluice/node/config"
+	"sluice/node/effects"
 )
 
 type settingsEffectsCommand struct {

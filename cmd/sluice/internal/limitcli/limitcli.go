@@ -13,11 +13,11 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"sluice/authapi/explain"
+	"sluice/authapi/operator/explain"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
-	"sluice/node/tomlfile"
+	"sluice/node/base/tomlfile"
 )
 
 // LimitsCommand is `sluice limits`.

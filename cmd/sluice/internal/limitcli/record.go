@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"strings"
 
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
 	"sluice/cmd/sluice/internal/shell"
 )
 

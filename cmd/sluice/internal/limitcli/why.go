@@ -11,8 +11,8 @@ import (
 	"strconv"
 	"strings"
 
-	"sluice/authapi/explain"
-	"sluice/authapi/refusal"
+	"sluice/authapi/edge/refusal"
+	"sluice/authapi/operator/explain"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"

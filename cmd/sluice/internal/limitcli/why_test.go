@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/authapi/explain"
-	"sluice/authapi/requestlog"
+	"sluice/authapi/operator/explain"
+	"sluice/authapi/traffic/requestlog"
 )
 
 func TestWhy_PromisesNoPassBesideANote(t *testing.T) {

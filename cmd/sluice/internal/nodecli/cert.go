@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/cluster/peer"
 	"sluice/node/config"
 	"sluice/node/datadir"
-	"sluice/node/peer"
 	"sluice/node/secret"
 )
 

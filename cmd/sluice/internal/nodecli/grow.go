@@ -13,9 +13,9 @@ import (
 	"strings"
 
 	"sluice/cmd/sluice/internal/shell"
-	"sluice/limiter/durable"
+	"sluice/limiter/base/durable"
+	"sluice/node/base/netname"
 	"sluice/node/config"
-	"sluice/node/config/netname"
 	"sluice/node/config/routes"
 )
 

@@ -11,11 +11,11 @@ import (
 	"strconv"
 
 	"sluice/cmd/sluice/internal/shell"
-	"sluice/node/accesslog"
 	"sluice/node/adminapi"
+	"sluice/node/base/netname"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
-	"sluice/node/config/netname"
-	"sluice/node/tomlfile"
+	"sluice/node/report/accesslog"
 )
 
 // growth is the plan by which a single node becomes a cluster.

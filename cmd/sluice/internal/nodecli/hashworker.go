@@ -7,7 +7,7 @@ import (
 	"runtime"
 	"syscall"
 
-	"sluice/authapi/account/hashworker"
+	"sluice/authapi/password/hashworker"
 	"sluice/cmd/sluice/internal/shell"
 )
 

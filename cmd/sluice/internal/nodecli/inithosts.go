@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"sluice/cmd/sluice/internal/shell"
-	"sluice/node/config/netname"
+	"sluice/node/base/netname"
 )
 
 // normalizeURLs writes the hosts of --public-url and --upstream as clients send them. The check of the file reports invalid URLs.

@@ -12,9 +12,9 @@ import (
 	"strings"
 
 	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/base/netname"
+	"sluice/node/cluster/peer"
 	"sluice/node/config"
-	"sluice/node/config/netname"
-	"sluice/node/peer"
 )
 
 // newNode is a node that `sluice init` sets up. node.toml.tmpl reads the exported fields.

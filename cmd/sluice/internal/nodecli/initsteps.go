@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"sluice/cmd/sluice/internal/shell"
-	"sluice/node/config/netname"
+	"sluice/node/base/netname"
 )
 
 // printSteps says what `sluice init` has written, and which commands come next.

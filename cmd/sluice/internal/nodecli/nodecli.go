@@ -15,7 +15,7 @@ import (
 	"strings"
 	"syscall"
 
-	"sluice/authapi/account/password"
+	"sluice/authapi/password"
 	"sluice/cmd/sluice/internal/devcluster"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node"

@@ -13,7 +13,7 @@ import (
 
 	"sluice/node/admin/adminhttp"
 	"sluice/node/config"
-	"sluice/node/trust"
+	"sluice/node/config/trust"
 )
 
 const serviceUID, serviceGID, extraGID = 61001, 61002, 61003

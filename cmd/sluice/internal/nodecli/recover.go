@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/internal/shell"
-	"sluice/node/membership/recovery"
+	"sluice/node/backup/recovery"
 )
 
 // RecoverCommand is `sluice cluster recover`.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi/effects"
 	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/effects"
 )
 
 // This file prints effects as cards.

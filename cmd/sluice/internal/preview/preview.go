@@ -8,9 +8,9 @@ import (
 	"io"
 	"slices"
 
-	"sluice/authapi/effects"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
+	"sluice/node/effects"
 )
 
 // Write prints a plan.

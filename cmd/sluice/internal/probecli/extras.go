@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
 )
 
 // This file chooses and judges the extra requests. None has a key. A sound site may respond to them without asking a node, so a

@@ -16,7 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
 	"sluice/node/adminapi"
 )
 

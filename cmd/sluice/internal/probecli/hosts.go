@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"sluice/authapi/policy/route"
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
 )
 
 // This file asks for a guarded URL under other hosts' names. Another server may rightly respond to such a name. So only the guarded

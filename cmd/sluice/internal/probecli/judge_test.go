@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
 	"sluice/node/adminapi"
 )
 

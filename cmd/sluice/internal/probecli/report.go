@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
 )

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"sluice/authapi/policy/route"
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
 )

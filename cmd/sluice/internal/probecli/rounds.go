@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
 	"sluice/authapi/web"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/node/adminapi"

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
 )
 
 const (

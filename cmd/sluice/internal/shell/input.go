@@ -10,8 +10,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"sluice/authapi/textfile"
-	"sluice/node/tomlfile"
+	"sluice/node/base/tomlfile"
+	"sluice/raftfsm/base/textfile"
 )
 
 // ReadText reads a text of at most so many bytes from a file, or from standard input for "-". It also returns what to call it.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"sluice/node/tomlfile"
+	"sluice/node/base/tomlfile"
 )
 
 // Moment reads the value of a flag that looks back: a time in RFC 3339, a date, or a duration before now. A date begins at

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // threeVisits is a page that opens /page three times with its own query, and lists what it has seen. Each visit has a new frame,

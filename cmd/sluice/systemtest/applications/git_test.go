@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestApplications_Git_Long uses a key as git's password. Git sends each command's first request without the password, and that must

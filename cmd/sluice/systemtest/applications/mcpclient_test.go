@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // mcpServer answers the handshake of MCP's streamable transport. It gives the caller's key as its own name.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // runPublicClient runs a script of tests whose names all resolve to loopback. The script gets the nodes' public URLs as `nodes`.

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // addMachine starts a node with a copy of the files in the folder first. Only its name and its listeners differ.

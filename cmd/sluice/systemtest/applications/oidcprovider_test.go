@@ -16,7 +16,7 @@ import (
 	"golang.org/x/oauth2"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // What testdata/oauth/provider.js knows.

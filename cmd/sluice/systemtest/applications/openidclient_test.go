@@ -6,7 +6,7 @@ import (
 
 	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestOpenIDClient_Long lets the library openid-client use the OAuth endpoints of `sluice dev`.

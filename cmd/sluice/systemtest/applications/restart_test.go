@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // The paid answer of slowApplication has one word a second, and then its cost: 6,000 units at the prices of docs/sell/charges.md.

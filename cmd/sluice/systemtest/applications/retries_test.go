@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // busyApplication refuses each path at first: once if it gives no advice, and otherwise for three seconds.

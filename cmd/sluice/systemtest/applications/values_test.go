@@ -15,7 +15,7 @@ import (
 	"unicode/utf16"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestToolLimit_Long follows the guide's limit for one tool.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // startVarnish starts Varnish with its defaults, and returns its URL. It caches what has no Cache-Control.

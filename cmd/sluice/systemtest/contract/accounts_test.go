@@ -10,7 +10,7 @@ import (
 
 	"sluice/authapi/apitest/authtest"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 const (

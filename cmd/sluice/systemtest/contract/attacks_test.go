@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // attackClient sends what an attacker would, each from an address and with a request id of its own, and finds each in the audit log.

@@ -10,7 +10,7 @@ import (
 
 	"sluice/authapi/apitest/authtest"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // contractClient calls the operations of the OpenAPI document, each request at another node and from another address, and notes

@@ -17,7 +17,7 @@ import (
 
 	"sluice/authapi/apitest/authtest/idp"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 const (

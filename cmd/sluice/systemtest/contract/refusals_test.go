@@ -16,7 +16,7 @@ import (
 	"sluice/authapi/apitest/authtest/idp"
 	"sluice/cmd/sluice/sluicetest"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // refusalClient tests what the operations answer when a limit is used up, and when the node cannot decide.

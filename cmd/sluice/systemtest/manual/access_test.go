@@ -10,7 +10,7 @@ import (
 	"sluice/authapi/apitest/authtest/idp"
 	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // commandsWithMocks returns a page's commands, with each key of mocks replaced by its value. It fails if the commands lack a key,

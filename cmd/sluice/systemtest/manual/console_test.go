@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 func TestManual_NoticesAWrongExample(t *testing.T) {

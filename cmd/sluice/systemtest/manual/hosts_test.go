@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // connectToLoopback makes curl send every request to this machine, whatever host the URL names.

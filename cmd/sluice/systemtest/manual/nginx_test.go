@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestManual_NginxIncludesAreComplete notices a header or a refusal that was added only to the full configuration.

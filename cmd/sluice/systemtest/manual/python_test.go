@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestManual_PythonExamples_Long runs the program of docs/protect/from-code.md with the keys and the route that the page creates.

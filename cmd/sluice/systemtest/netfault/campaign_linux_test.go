@@ -15,7 +15,7 @@ import (
 
 	"sluice/cmd/sluice/sluicetest"
 	"sluice/cmd/sluice/systemtest/checker"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 var (

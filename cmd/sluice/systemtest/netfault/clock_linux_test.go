@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/sluicetest"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // A node's clock is moved without touching the machine's: the program is built with a time.Now that adds an offset from a

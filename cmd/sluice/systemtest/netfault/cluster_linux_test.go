@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/sluicetest"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // The cluster's settings. They are short, so that a fault of seconds goes through all that a long one would: credentials

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/sluicetest"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // What is promised.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestHTTP2_BusyClientLeavesCutOffNode_Long has a client whose connection is never idle, because it carries an endless stream.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestKill_Long kills each node without warning and starts it again inside the window, under load: what was admitted before still

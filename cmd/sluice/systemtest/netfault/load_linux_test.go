@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/checker"
-	"sluice/node/timeouts"
+	"sluice/node/cluster/timeouts"
 )
 
 // door is how a client meets its limit.

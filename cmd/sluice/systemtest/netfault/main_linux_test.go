@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/sluicetest"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // The run happens in two processes: the one that `go test` started makes the namespaces, starts itself again in the hub and

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 var roundTrip = flag.Duration("round-trip", 160*time.Millisecond, "the round trip between the nodes in TestQuotas_OverRegions_Long")

@@ -18,7 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // The kernel here has no netem, so delay, reordering and duplication come from a relay: each node's namespace gets a TUN

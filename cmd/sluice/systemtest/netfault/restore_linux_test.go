@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/sluicetest"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 
 	"sluice/cmd/sluice/sluicetest"
 	"sluice/cmd/sluice/systemtest/checker"
-	"sluice/node/timeouts"
+	"sluice/node/cluster/timeouts"
 )
 
 // faultKind is one way in which the campaign harms a cluster.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 func (s *tcpSite) cutOff(node int) {

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // This file combines the forward-auth files with the load balancers. balancers_build_test.go starts them.

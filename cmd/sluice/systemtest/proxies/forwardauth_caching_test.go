@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // startCacheable starts an application that responds with the id of the caller's key, and returns its address. Each parameter

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // This file tries to choose a check's rules and an application's headers from the client's side, behind each real proxy.

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // This file looks for a cache that gives one caller's page to another.

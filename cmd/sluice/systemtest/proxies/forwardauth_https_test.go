@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestForwardAuth_HTTPS_Long follows the guides' lines for HTTPS, and checks the table of preflights in docs/reference/forward-auth.md.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestForwardAuth_SignInPage_Long follows "A sign-in page" in the guide to nginx.

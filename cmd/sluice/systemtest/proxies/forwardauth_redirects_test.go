@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // standIns returns the URLs of three nodes for a proxy, and counts the checks that reach the one real node behind them. With failing

@@ -17,7 +17,7 @@ import (
 
 	"sluice/authapi/apitest/authtest"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // protectedRoutes are the rules of the checks. The limit of "tight" is of an address, in a policy of its own.

@@ -10,7 +10,7 @@ import (
 
 	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // startTokenNode is startProtectedNode with an issuer, and with forward_token below /tokens. It also returns a long token of that issuer.

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestKeys_Nginx_Long sells access on three nodes. One nginx balances the API, and another guards the application.

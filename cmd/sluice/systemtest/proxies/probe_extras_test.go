@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // probedFiles are the root of the sites below. index.php ignores the method, and finds its route as Laravel does.

@@ -16,7 +16,7 @@ import (
 
 	"sluice/cmd/sluice/sluicetest"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // startProbedCluster starts nodes with siteRoutes. They forward no preflights, because the application ignores the method.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // proxied sends everything to a load balancer, which says where it went in X-Served-By.

@@ -13,7 +13,7 @@ import (
 
 	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // trials is one cluster and one application, with every shipped file in front of them.

@@ -14,7 +14,7 @@ import (
 
 	"sluice/authapi/apitest/authtest"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // faultyApp answers a path that ends with a number with that fault, and any other path with 200.

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestProxyProtocol_HAProxy_Long lets HAProxy name clients in PROXY headers, of both versions. It connects from an address that the nodes

@@ -16,7 +16,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // These tests send requests to sites while the node admits, refuses, hangs or is stopped. They compare what reaches the application

@@ -16,7 +16,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // These tests leave out and misspell each line of the shipped files in turn, and then send requests without a key, or with a forged

@@ -17,7 +17,7 @@ import (
 
 	"sluice/authapi/apitest/authtest"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // rawStatuses sends bytes and lists the statuses of what comes back until nothing has come for a while, "-" for none.

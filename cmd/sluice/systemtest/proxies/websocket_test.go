@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestWebSocket_BehindProxies_Long opens a WebSocket through each shipped configuration of a proxy in front of the gateway.

@@ -17,7 +17,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // The prices of one token in the example oneBalance.

@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // modelAnswers has, by path, an answer of 100 input and 50 output tokens: first as a document, then as the events of a stream.

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // oneSheet sells every format at one route. It needs an upstream, and the price of input.

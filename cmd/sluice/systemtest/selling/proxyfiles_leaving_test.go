@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // These are the exceptions of docs/reference/bounds.md.

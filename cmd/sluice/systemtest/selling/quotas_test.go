@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestQuotas_Long counts from outside what each event costs a quota. With -v it prints the figures of limiter/quota/DESIGN.md.

@@ -17,9 +17,9 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi/prepaid"
+	"sluice/authapi/billing/prepaid"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // A buyer sends requests with a customer's key until end is called. Each request was served, or has failed, or was refused.

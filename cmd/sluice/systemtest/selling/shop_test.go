@@ -15,7 +15,7 @@ import (
 
 	"sluice/cmd/sluice/sluicetest"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestShop_BehindNginx_Long follows docs/examples/shop/README.md, and then takes more customers through a month.

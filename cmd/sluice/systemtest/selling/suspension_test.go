@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 var suspensionSeed = flag.Uint64("suspension-seed", 1, "the seed of TestSuspension_Long")

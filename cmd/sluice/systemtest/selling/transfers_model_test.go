@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
 )
 
 // This file generates exchanges through the gateway, and says how each must end. transfers_test.go plays them.

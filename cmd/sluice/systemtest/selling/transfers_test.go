@@ -24,9 +24,9 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi/requestlog"
+	"sluice/authapi/traffic/requestlog"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 var transferSeed = flag.Uint64("transfer-seed", 1, "the seed of the exchanges in TestTransfers")

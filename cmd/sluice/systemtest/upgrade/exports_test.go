@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 var storeExports = flag.String("store-exports", "", "store the programs that use the exported names of this commit")

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // leakySettings need an upstream, and the cures of the route export and of the rule of app. 0.15.0 accepts them with or without those.

@@ -8,7 +8,7 @@ import (
 
 	"sluice/authapi/apitest/authtest"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 	"sluice/raftfsm/state"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestUpgrade_DuringAnIssuersOutage_Long checks that upgraded nodes keep their keys, and that their questions disturb no older node.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi/account/password"
+	"sluice/authapi/password"
 	"sluice/cmd/sluice/systemtest/internal/harness"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // level15Data names the records in the archives of 0.15.0.

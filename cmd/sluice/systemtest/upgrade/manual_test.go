@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // TestUpgrade_PreviousManual_Long runs the first pages of the previous release with this program. People have copied their commands into scripts.

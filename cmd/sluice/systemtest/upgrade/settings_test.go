@@ -21,10 +21,10 @@ import (
 	"github.com/pelletier/go-toml/v2"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
+	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/secret"
-	"sluice/node/tomlfile"
 )
 
 // TestUpgrade_SettingsKeepTheirValues_Long takes the settings from the previous release's manual, example files and tests. If that

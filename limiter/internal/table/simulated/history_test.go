@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"testing"
 
+	"sluice/limiter/base/longtest"
 	"sluice/limiter/internal/clock"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/sim"
-	"sluice/limiter/longtest"
 )
 
 // usedAround is what was admitted in the windows that contain subwindow k.

@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"testing"
 
+	"sluice/limiter/base/longtest"
 	"sluice/limiter/internal/ledger"
 	"sluice/limiter/internal/mapped"
 	"sluice/limiter/internal/roster"
@@ -15,7 +16,6 @@ import (
 	"sluice/limiter/internal/table"
 	"sluice/limiter/internal/tokenbucket"
 	"sluice/limiter/internal/wire"
-	"sluice/limiter/longtest"
 )
 
 // ledgerFixture is a ledger on a mapped file, with buckets in use.

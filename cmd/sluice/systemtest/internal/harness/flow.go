@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // Route chooses where the next request goes and checks afterwards where it went.

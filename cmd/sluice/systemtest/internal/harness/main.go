@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/sluicetest"
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // BuiltBinary is the variable by which a run that a test starts finds the program.

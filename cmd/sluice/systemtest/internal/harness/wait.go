@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/limiter/longtest"
+	"sluice/limiter/base/longtest"
 )
 
 // Bounds of waiting. A cluster is promised to be ready within 10 s of its start.

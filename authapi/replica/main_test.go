@@ -1,0 +1,11 @@
+package replica_test
+
+import (
+	"testing"
+
+	"sluice/authapi/apitest"
+)
+
+func TestMain(m *testing.M) { apitest.Main(m) }
+
+type object = apitest.Object

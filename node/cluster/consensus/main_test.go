@@ -1,0 +1,9 @@
+package consensus_test
+
+import (
+	"testing"
+
+	"sluice/node/base/leaktest"
+)
+
+func TestMain(m *testing.M) { leaktest.Main(m) }

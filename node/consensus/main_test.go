@@ -1,9 +1,0 @@
-package consensus_test
-
-import (
-	"testing"
-
-	"sluice/node/leaktest"
-)
-
-func TestMain(m *testing.M) { leaktest.Main(m) }

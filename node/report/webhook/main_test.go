@@ -1,0 +1,9 @@
+package webhook_test
+
+import (
+	"testing"
+
+	"sluice/node/base/leaktest"
+)
+
+func TestMain(m *testing.M) { leaktest.Main(m) }
