@@ -25,7 +25,7 @@ linters:
     - wastedassign
   settings:
     depguard:
-      # Only rules for libraries. The table in cmd/sluice/layers_test.go says which of Sluice's packages may import which.
+      # Only rules for libraries. cmd/sluice/layers_test.go says which of Sluice's packages may import which.
       rules:
         limiter:
           list-mode: strict
@@ -48,9 +48,9 @@ linters:
             - pkg: github.com/hashicorp
               desc: authapi reaches the cluster through its own interfaces
             - pkg: github.com/dgraph-io
-              desc: authapi reads through authapi.State
+              desc: authapi reads through replica.State
             - pkg: go.etcd.io
-              desc: authapi reads through authapi.State
+              desc: authapi reads through replica.State
         raftfsm:
           files: ["**/raftfsm/**"]
           deny:

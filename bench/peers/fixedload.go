@@ -7,17 +7,18 @@ import (
 	"io"
 	"time"
 
-	"sluice/bench"
+	"sluice/bench/compare"
+	"sluice/bench/load"
 	"sluice/bench/local"
 )
 
 // fixedLoad returns a load of so many checks a second, each with a random one of the stored keys.
-func (p *plan) fixedLoad(targets []string, rate float64) bench.Load {
+func (p *plan) fixedLoad(targets []string, rate float64) load.Load {
 	keys := make([]string, p.keys)
 	for i := range keys {
 		keys[i] = string(local.AppendKey(nil, i))
 	}
-	return bench.Load{
+	return load.Load{
 		Targets: targets, Nodes: len(targets), Scenario: "verify-key", APIKeys: keys, Keys: p.keys, Distribution: p.distribution,
 		Rates: []float64{rate}, Concurrency: p.concurrency, Warmup: -1,
 		Duration: max(p.duration, time.Second), // the client takes no shorter one
@@ -25,13 +26,13 @@ func (p *plan) fixedLoad(targets []string, rate float64) bench.Load {
 }
 
 // sendFixed sends one round of a fixed load. That load stays below all limits, so a refusal counts as a failure.
-func sendFixed(ctx context.Context, load bench.Load) (bench.PeerRound, error) {
+func sendFixed(ctx context.Context, load load.Load) (compare.PeerRound, error) {
 	report, err := load.Run(ctx)
 	if err != nil {
-		return bench.PeerRound{}, err
+		return compare.PeerRound{}, err
 	}
 	f := &report.Steps[0].Figures
-	return bench.PeerRound{
+	return compare.PeerRound{
 		Throughput: f.Throughput, P50Micros: f.Typical().P50Micros, P99Micros: f.Typical().P99Micros,
 		Admitted: f.Admitted, Failed: f.Failed + f.Refused,
 	}, nil
@@ -40,12 +41,12 @@ func sendFixed(ctx context.Context, load bench.Load) (bench.PeerRound, error) {
 // sendRounds sends the warm-up and all rounds at the plan's rate. There is no pause, so work that the nodes put off falls into the next
 // round. begin is called when a round begins. If the round counts, the function that begin returns gets its admitted checks.
 func (p *plan) sendRounds(ctx context.Context, s *server, begin func() (end func(checks int64))) error {
-	load := p.fixedLoad(s.targets, float64(p.rate))
-	warmups := int((p.warmup + load.Duration - 1) / load.Duration)
-	load.Rounds = warmups + p.rounds
+	offered := p.fixedLoad(s.targets, float64(p.rate))
+	warmups := int((p.warmup + offered.Duration - 1) / offered.Duration)
+	offered.Rounds = warmups + p.rounds
 	var end func(int64)
 	counted := 0
-	load.Progress = func(done bench.LoadProgress) {
+	offered.Progress = func(done load.Progress) {
 		if done.Begun {
 			end = begin()
 		}
@@ -58,8 +59,8 @@ func (p *plan) sendRounds(ctx context.Context, s *server, begin func() (end func
 			counted++
 		}
 	}
-	fmt.Fprintf(p.stderr, "peers: sending %d checks a second for %v\n", p.rate, time.Duration(load.Rounds)*load.Duration)
-	_, err := load.Run(ctx)
+	fmt.Fprintf(p.stderr, "peers: sending %d checks a second for %v\n", p.rate, time.Duration(offered.Rounds)*offered.Duration)
+	_, err := offered.Run(ctx)
 	if err == nil && counted == 0 {
 		return errors.New("the machine is too busy to send a check")
 	}
@@ -68,9 +69,9 @@ func (p *plan) sendRounds(ctx context.Context, s *server, begin func() (end func
 
 // halfLoad has the rounds of a row at half of the slowest server's capacity. Under full load, latency shows only the queue.
 type halfLoad struct {
-	Rate      float64    `json:"rate"`
-	Reference bench.Peer `json:"reference"`
-	Subject   bench.Peer `json:"subject"`
+	Rate      float64      `json:"rate"`
+	Reference compare.Peer `json:"reference"`
+	Subject   compare.Peer `json:"subject"`
 }
 
 // measureHalfLoad adds a halfLoad to rows whose capacities are known.
@@ -80,7 +81,7 @@ func (p *plan) measureHalfLoad(ctx context.Context, rows []row, servers []*serve
 		slowest = min(slowest, medianOf(rows[i].Reference.Rounds, throughputOf))
 	}
 	rate := slowest / 2
-	peers, err := p.takeTurns(ctx, rows[0].Name+", at half load", servers, func(s *server) (bench.PeerRound, error) {
+	peers, err := p.takeTurns(ctx, rows[0].Name+", at half load", servers, func(s *server) (compare.PeerRound, error) {
 		load := p.fixedLoad(s.targets, rate)
 		load.Warmup = cmpOr(p.warmup, -1)
 		return sendFixed(ctx, load)

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"sluice/bench"
+	"sluice/bench/compare"
 	"sluice/bench/local"
 )
 
@@ -76,7 +76,7 @@ func (t transfer) overHTTP2(start proxy) starter {
 		if err != nil {
 			return nil, err
 		}
-		send := func(amount string) (bench.PeerRound, error) {
+		send := func(amount string) (compare.PeerRound, error) {
 			// On an overloaded machine, h2load can miss the end of its turn.
 			ctx, cancel := context.WithTimeout(ctx, p.warmup+p.duration+time.Minute)
 			defer cancel()
@@ -96,10 +96,10 @@ func (t transfer) overHTTP2(start proxy) starter {
 			s.stop()
 			return nil, err
 		}
-		s.load = func(context.Context) (bench.PeerRound, error) {
+		s.load = func(context.Context) (compare.PeerRound, error) {
 			if p.warmup > 0 {
 				if _, err := send(lasting(p.warmup)); err != nil {
-					return bench.PeerRound{}, err
+					return compare.PeerRound{}, err
 				}
 			}
 			return send(lasting(p.duration))

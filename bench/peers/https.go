@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"sluice/bench"
+	"sluice/bench/compare"
 	"sluice/bench/local"
 )
 
@@ -135,7 +135,7 @@ func (s *site) profileTurns(p *plan) {
 		return
 	}
 	load := s.load
-	s.load = func(ctx context.Context) (bench.PeerRound, error) {
+	s.load = func(ctx context.Context) (compare.PeerRound, error) {
 		saved := make(chan error, 1)
 		go func() { saved <- s.saveProfile(ctx, p) }()
 		round, err := load(ctx)

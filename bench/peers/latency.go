@@ -18,8 +18,8 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"sluice/bench"
 	"sluice/bench/apiclient"
+	"sluice/bench/compare"
 	"sluice/bench/local"
 	"sluice/bench/wire"
 )
@@ -137,10 +137,10 @@ func (j *latencyJob) measure(ctx context.Context, network *link, stderr io.Write
 	if err := network.calibrate(ctx, redis.redis[0], roundTrip); err != nil {
 		return err
 	}
-	peers, err := p.takeTurns(ctx, r.Name, servers, func(s *server) (bench.PeerRound, error) {
+	peers, err := p.takeTurns(ctx, r.Name, servers, func(s *server) (compare.PeerRound, error) {
 		measured, err := pingRedis(ctx, redis.redis[0])
 		if err != nil {
-			return bench.PeerRound{}, err
+			return compare.PeerRound{}, err
 		}
 		l.RoundTrips = append(l.RoundTrips, float64(measured.Microseconds()))
 		return j.send(ctx, s.targets)
@@ -166,7 +166,7 @@ func (j *latencyJob) measure(ctx context.Context, network *link, stderr io.Write
 
 // send sends one turn with its warm-up. The clients take turns at an even pace, because one that sent 90 % of its limit at random
 // times would often exceed it. So a refusal is a failure. Latency counts from the time when a check was due.
-func (j *latencyJob) send(ctx context.Context, targets []string) (bench.PeerRound, error) {
+func (j *latencyJob) send(ctx context.Context, targets []string) (compare.PeerRound, error) {
 	l := j.Row.Latency
 	interval := time.Duration(float64(time.Second) / j.clientRate() / float64(l.Clients))
 	warmups := int(j.Warmup / interval)
@@ -175,7 +175,7 @@ func (j *latencyJob) send(ctx context.Context, targets []string) (bench.PeerRoun
 	for i, target := range targets {
 		endpoint, err := wire.NewEndpoint(target, apiclient.Trust{})
 		if err != nil {
-			return bench.PeerRound{}, err
+			return compare.PeerRound{}, err
 		}
 		idle[i] = make(chan *wire.Conn, max(j.Concurrency/len(targets), 1))
 		for range cap(idle[i]) {
@@ -183,7 +183,7 @@ func (j *latencyJob) send(ctx context.Context, targets []string) (bench.PeerRoun
 			defer conn.Close()
 			conn.Used = time.Now()
 			if err := conn.Open(conn.Used); err != nil {
-				return bench.PeerRound{}, err
+				return compare.PeerRound{}, err
 			}
 			idle[i] <- conn
 		}
@@ -214,7 +214,7 @@ func (j *latencyJob) send(ctx context.Context, targets []string) (bench.PeerRoun
 	}
 	sending.Wait()
 	counted := slices.Sorted(slices.Values(micros[warmups:]))
-	return bench.PeerRound{
+	return compare.PeerRound{
 		Throughput: float64(admitted.Load()) / time.Since(began).Seconds(), P50Micros: median(counted), P99Micros: counted[len(counted)*99/100],
 		Admitted: admitted.Load(), Refused: refused.Load(), Failed: int64(len(micros)) - admitted.Load(),
 	}, context.Cause(ctx)
@@ -245,7 +245,7 @@ func printLatencies(w io.Writer, rows []row) error {
 		l := r.Latency
 		fmt.Fprintf(out, "%s\t%d\t%.0f\t", r.Name, l.Clients, medianOf(r.Subject.Rounds, throughputOf))
 		fmt.Fprintf(out, "%.0f (%.0f-%.0f)\t", median(l.RoundTrips), slices.Min(l.RoundTrips), slices.Max(l.RoundTrips))
-		for _, rounds := range [][]bench.PeerRound{r.Subject.Rounds, r.Reference.Rounds} {
+		for _, rounds := range [][]compare.PeerRound{r.Subject.Rounds, r.Reference.Rounds} {
 			fmt.Fprintf(out, "%.0f\t%.0f\t", medianOf(rounds, p50Of), medianOf(rounds, p99Of))
 		}
 		fmt.Fprintf(out, "%.1f\t%.1f\t%.0f\t", 100*l.Borrowed/l.Checks, 100*l.Waits/l.Checks, 1e6*l.WaitSeconds/max(l.Waits, 1))

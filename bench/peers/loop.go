@@ -5,7 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"sluice/bench"
+	"sluice/bench/compare"
+	"sluice/bench/load"
 	"sluice/bench/local"
 )
 
@@ -21,33 +22,33 @@ func (s *server) withLoop(ctx context.Context, p *plan, loop local.Loop, n int) 
 		s.stop()
 		return nil, err
 	}
-	s.load = func(ctx context.Context) (bench.PeerRound, error) {
+	s.load = func(ctx context.Context) (compare.PeerRound, error) {
 		return s.warmedUp(p, func(d time.Duration) (local.Result, error) {
-			return loop.Random(ctx, n, p.distribution == bench.Zipf, d)
+			return loop.Random(ctx, n, p.distribution == load.Zipf, d)
 		})
 	}
 	return s, nil
 }
 
 // warmedUp sends a load for the plan's warm-up, and then measures it for the plan's duration.
-func (s *server) warmedUp(p *plan, send func(time.Duration) (local.Result, error)) (bench.PeerRound, error) {
+func (s *server) warmedUp(p *plan, send func(time.Duration) (local.Result, error)) (compare.PeerRound, error) {
 	if p.warmup > 0 {
 		if _, err := s.measured(p, func() (local.Result, error) { return send(p.warmup) }); err != nil {
-			return bench.PeerRound{}, err
+			return compare.PeerRound{}, err
 		}
 	}
 	return s.measured(p, func() (local.Result, error) { return send(p.duration) })
 }
 
 // measured sends a load and returns its figures. Failures go to s.failed, so they count even if the figures are not used.
-func (s *server) measured(p *plan, send func() (local.Result, error)) (bench.PeerRound, error) {
+func (s *server) measured(p *plan, send func() (local.Result, error)) (compare.PeerRound, error) {
 	before, own := s.usage().CPU, ownCPU()
 	r, err := send()
 	if r.Failed > 0 {
 		s.failed += r.Failed
 		fmt.Fprintf(p.stderr, "peers: %d requests failed, for example with %s\n", r.Failed, r.Failure)
 	}
-	return bench.PeerRound{
+	return compare.PeerRound{
 		Throughput: r.Rate(), P50Micros: float64(r.P50.Microseconds()), P99Micros: float64(r.P99.Microseconds()), Admitted: r.Good,
 		ServerMicros: r.MicrosEach(s.usage().CPU - before), ClientMicros: r.MicrosEach(ownCPU() - own),
 	}, err

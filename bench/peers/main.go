@@ -15,8 +15,11 @@ import (
 	"syscall"
 	"time"
 
-	"sluice/bench"
+	"sluice/bench/compare"
+	"sluice/bench/load"
 	"sluice/bench/local"
+	"sluice/bench/option"
+	"sluice/bench/report"
 )
 
 // Exit codes are those of sluice.
@@ -46,7 +49,7 @@ func code(err error, stderr io.Writer) int {
 	}
 	fmt.Fprintf(stderr, "peers: %v\n", err)
 	var usage *usageError
-	var options *bench.OptionError
+	var options *option.Error
 	if errors.As(err, &usage) || errors.As(err, &options) {
 		return exitUsage
 	}
@@ -102,13 +105,13 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 	flags := flag.NewFlagSet("peers", flag.ContinueOnError)
 	flags.SetOutput(stderr)
 	flags.StringVar(&p.scenario, "scenario", "verify-key", "verify-key, limits-check, or create-key, which is compared with bare Raft")
-	flags.StringVar(&p.distribution, "distribution", bench.Uniform, "distribution of keys over requests: uniform or zipf")
+	flags.StringVar(&p.distribution, "distribution", load.Uniform, "distribution of keys over requests: uniform or zipf")
 	names := flags.String("peers", "", "comma-separated peers to measure: "+strings.Join(peerNames(), ", ")+" (default: all that can be started)")
 	flags.IntVar(&p.rounds, "rounds", 5, "number of rounds; each round measures all peers")
 	flags.IntVar(&p.concurrency, "concurrency", 32, "requests in flight; 128 for create-key, unless given")
 	flags.IntVar(&p.keys, "keys", 100, "keys that requests are spread over")
 	flags.IntVar(&p.nodes, "nodes", 1, "nodes of the Sluice cluster (1 to 9); 3 for create-key, unless given")
-	flags.Int64Var(&p.limit, "limit", bench.MaxLimit, "limit of each key")
+	flags.Int64Var(&p.limit, "limit", option.MaxLimit, "limit of each key")
 	flags.Int64Var(&p.window, "window", 1, "window of the limits in seconds; 1 or 60, which all peers have")
 	flags.DurationVar(&p.duration, "duration", 3*time.Second, "duration of one peer's load in a round")
 	flags.DurationVar(&p.warmup, "warmup", time.Second, "before each, not counted")
@@ -170,14 +173,14 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 	if p.connections < 10 || p.connections > maxConnections {
 		return wrong("-connections: want 10 to %d, not %d", maxConnections, p.connections)
 	}
-	if p.manyKeys < 1 || p.manyKeys > bench.MaxKeys {
-		return wrong("-many-keys: want 1 to %d, not %d", bench.MaxKeys, p.manyKeys)
+	if p.manyKeys < 1 || p.manyKeys > load.MaxKeys {
+		return wrong("-many-keys: want 1 to %d, not %d", load.MaxKeys, p.manyKeys)
 	}
-	if p.owners < 1 || p.owners > bench.MaxKeys {
-		return wrong("-owners: want 1 to %d, not %d", bench.MaxKeys, p.owners)
+	if p.owners < 1 || p.owners > load.MaxKeys {
+		return wrong("-owners: want 1 to %d, not %d", load.MaxKeys, p.owners)
 	}
-	if p.rate < 1 || p.rate > bench.MaxRate {
-		return wrong("-rate: want 1 to %.0f, not %d", bench.MaxRate, p.rate)
+	if p.rate < 1 || p.rate > load.MaxRate {
+		return wrong("-rate: want 1 to %.0f, not %d", load.MaxRate, p.rate)
 	}
 	if _, err := local.ParseLimits(p.ownerLimits); err != nil {
 		return wrong("-owner-limits: %v", err)
@@ -191,8 +194,8 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 	if set["rate"] {
 		p.latencyRate = p.rate
 	}
-	if p.addresses < 1 || p.addresses > bench.MaxAddresses {
-		return wrong("-addresses: want 1 to %d, not %d", bench.MaxAddresses, p.addresses)
+	if p.addresses < 1 || p.addresses > load.MaxAddresses {
+		return wrong("-addresses: want 1 to %d, not %d", load.MaxAddresses, p.addresses)
 	}
 	if p.scenario == createKey {
 		if !set["nodes"] {
@@ -249,13 +252,13 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	if err != nil {
 		return err
 	}
-	p.command = bench.WithoutSecrets(append([]string{"peers"}, args...))
-	output, err := bench.NewReportFile(p.output)
+	p.command = report.WithoutSecrets(append([]string{"peers"}, args...))
+	output, err := report.NewFile(p.output)
 	if err != nil {
 		return fmt.Errorf("-output: %w", err)
 	}
 	defer output.Discard()
-	page, err := bench.NewReportFile(p.html)
+	page, err := report.NewFile(p.html)
 	if err != nil {
 		return fmt.Errorf("-html: %w", err)
 	}
@@ -263,7 +266,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	if p.whole {
 		return p.table(ctx, stdout, output)
 	}
-	report, err := p.run(ctx, bench.WithoutSecrets(append([]string{"peers"}, args...)))
+	report, err := p.run(ctx, report.WithoutSecrets(append([]string{"peers"}, args...)))
 	if report == nil {
 		return err
 	}
@@ -275,19 +278,19 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 }
 
 // run starts the peers, measures them in turn, and ends them.
-func (p *plan) run(ctx context.Context, command []string) (report *bench.PeersReport, err error) {
+func (p *plan) run(ctx context.Context, command []string) (peers *compare.PeersReport, err error) {
 	dir, err := os.MkdirTemp("", "sluice-peers-")
 	if err != nil {
 		return nil, fmt.Errorf("make a directory: %w", err)
 	}
 	defer os.RemoveAll(dir)
-	report = &bench.PeersReport{
-		Kind: bench.KindPeers, Schema: bench.SchemaReport, Provenance: bench.NewProvenance(command, "", commitOf(ctx)), Scenario: p.scenario,
+	peers = &compare.PeersReport{
+		Kind: report.KindPeers, Schema: report.SchemaReport, Provenance: report.NewProvenance(command, "", commitOf(ctx)), Scenario: p.scenario,
 		Concurrency: p.concurrency, Seconds: p.duration.Seconds(), Keys: p.keys, Reference: floorName, Subject: sluiceName,
 	}
-	report.Provenance.Cluster.Nodes = p.nodes
+	peers.Provenance.Cluster.Nodes = p.nodes
 	if p.scenario == createKey {
-		report.Reference = raftName
+		peers.Reference = raftName
 	}
 	var servers []*server
 	defer func() {
@@ -304,7 +307,7 @@ func (p *plan) run(ctx context.Context, command []string) (report *bench.PeersRe
 		var missing *local.MissingError
 		if errors.As(err, &missing) && len(p.peers) == 0 {
 			fmt.Fprintf(p.stderr, "peers: left out: %s: %v\n", peer.name, err)
-			report.Notes = append(report.Notes, fmt.Sprintf("left out: %s: %v", peer.name, err))
+			peers.Notes = append(peers.Notes, fmt.Sprintf("left out: %s: %v", peer.name, err))
 			continue
 		}
 		if err != nil {
@@ -312,12 +315,12 @@ func (p *plan) run(ctx context.Context, command []string) (report *bench.PeersRe
 		}
 		s.name = peer.name
 		servers = append(servers, s)
-		report.Peers = append(report.Peers, bench.Peer{Name: peer.name, Describe: peer.describe, Version: s.version})
+		peers.Peers = append(peers.Peers, compare.Peer{Name: peer.name, Describe: peer.describe, Version: s.version})
 	}
-	measured, err := p.takeTurns(ctx, p.scenario, servers, func(s *server) (bench.PeerRound, error) {
+	measured, err := p.takeTurns(ctx, p.scenario, servers, func(s *server) (compare.PeerRound, error) {
 		round, cluster, err := p.measure(ctx, s)
 		if s.name == sluiceName {
-			report.Provenance.Cluster = cluster
+			peers.Provenance.Cluster = cluster
 		}
 		return round, err
 	})
@@ -325,9 +328,9 @@ func (p *plan) run(ctx context.Context, command []string) (report *bench.PeersRe
 		return nil, err
 	}
 	for i := range measured {
-		report.Peers[i].Rounds = measured[i].Rounds
+		peers.Peers[i].Rounds = measured[i].Rounds
 	}
-	return report, nil
+	return peers, nil
 }
 
 // commitOf is that of the sources, "" if they are in no repository.
@@ -340,17 +343,17 @@ func commitOf(ctx context.Context) string {
 }
 
 // measure sends one round.
-func (p *plan) measure(ctx context.Context, s *server) (bench.PeerRound, bench.Cluster, error) {
+func (p *plan) measure(ctx context.Context, s *server) (compare.PeerRound, report.Cluster, error) {
 	if s.load != nil {
 		round, err := s.load(ctx)
-		return round, bench.Cluster{}, err
+		return round, report.Cluster{}, err
 	}
 	var first, last local.Usage
 	var ownFirst, ownLast time.Duration
-	report, err := bench.Load{
+	measured, err := load.Load{
 		Targets: s.targets, Scenario: p.scenario, Duration: p.duration, Warmup: cmpOr(p.warmup, -1), Concurrency: p.concurrency, Keys: p.keys,
 		Distribution: p.distribution, Limit: p.limit, Window: p.window, APIKeys: s.keys, Token: s.token, Check: s.check, Nodes: len(s.targets), Addresses: p.flood,
-		Progress: func(done bench.LoadProgress) {
+		Progress: func(done load.Progress) {
 			switch {
 			case done.Begun:
 				first, ownFirst = s.usage(), ownCPU()
@@ -360,16 +363,16 @@ func (p *plan) measure(ctx context.Context, s *server) (bench.PeerRound, bench.C
 		},
 	}.Run(ctx)
 	if err != nil {
-		return bench.PeerRound{}, bench.Cluster{}, err
+		return compare.PeerRound{}, report.Cluster{}, err
 	}
-	f := &report.Steps[0].Figures
+	f := &measured.Steps[0].Figures
 	each := func(d time.Duration) float64 {
 		return float64(d.Microseconds()) / float64(max(f.Admitted+f.Refused+f.Failed, 1))
 	}
-	return bench.PeerRound{
+	return compare.PeerRound{
 		Throughput: f.Throughput, P50Micros: f.Typical().P50Micros, P99Micros: f.Typical().P99Micros, Admitted: f.Admitted, Refused: f.Refused, Failed: f.Failed,
 		ServerMicros: each(last.CPU - first.CPU), ClientMicros: each(ownLast - ownFirst),
-	}, report.Provenance.Cluster, nil
+	}, measured.Provenance.Cluster, nil
 }
 
 func cmpOr(d, otherwise time.Duration) time.Duration {

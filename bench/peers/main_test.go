@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/bench"
+	"sluice/bench/compare"
 )
 
 // TestMain lets this binary be the front of Redis, as the program is.
@@ -37,7 +37,7 @@ func TestMain(m *testing.M) {
 var built string
 
 // peers runs the program and decodes its report.
-func peers(t *testing.T, args ...string) bench.PeersReport {
+func peers(t *testing.T, args ...string) compare.PeersReport {
 	t.Helper()
 	var stdout, stderr bytes.Buffer
 	html := filepath.Join(t.TempDir(), "report.html")
@@ -45,7 +45,7 @@ func peers(t *testing.T, args ...string) bench.PeersReport {
 	if err := run(t.Context(), args, &stdout, &stderr); err != nil {
 		t.Fatalf("peers %v: %v\n%s", args, err, stderr.String())
 	}
-	var report bench.PeersReport
+	var report compare.PeersReport
 	if err := json.Unmarshal(stdout.Bytes(), &report); err != nil {
 		t.Fatalf("report: %v\n%s", err, stdout.String())
 	}

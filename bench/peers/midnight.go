@@ -15,8 +15,8 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 	"github.com/redis/go-redis/v9"
 
-	"sluice/bench"
 	"sluice/bench/apiclient"
+	"sluice/bench/load"
 	"sluice/bench/local"
 )
 
@@ -57,7 +57,7 @@ func (s *span) p50() float64  { return s.P50Micros }
 func (s *span) p99() float64  { return s.P99Micros }
 
 // add adds one second of the load, in which the server used this processor time.
-func (s *span) add(second *bench.Second, latencies *hdrhistogram.Histogram, cpu time.Duration) {
+func (s *span) add(second *load.Second, latencies *hdrhistogram.Histogram, cpu time.Duration) {
 	s.Seconds += second.Length
 	s.Admitted += second.Admitted
 	s.Failed += second.Failed + second.Refused
@@ -193,9 +193,9 @@ func (m *midnight) cross(ctx context.Context, p *plan, s *server, midnight time.
 	pids := s.pids()
 	var first int // the load's start, in seconds after midnight
 	var cpu time.Duration
-	load := p.fixedLoad(s.targets, float64(p.rate))
-	load.Duration = time.Hour // it is cancelled earlier
-	load.Progress = func(done bench.LoadProgress) {
+	offered := p.fixedLoad(s.targets, float64(p.rate))
+	offered.Duration = time.Hour // it is cancelled earlier
+	offered.Progress = func(done load.Progress) {
 		if step := done.Step; step != nil {
 			for _, e := range step.Errors {
 				fmt.Fprintf(p.stderr, "peers: %d checks failed after about %.0f us, for example with %s\n", e.Count, step.FailedLatency.P50Micros, e.Example)
@@ -227,7 +227,7 @@ func (m *midnight) cross(ctx context.Context, p *plan, s *server, midnight time.
 			cancel(errDone)
 		}
 	}
-	if _, err := load.Run(ctx); !errors.Is(err, errDone) {
+	if _, err := offered.Run(ctx); !errors.Is(err, errDone) {
 		return n, err
 	}
 	return n, nil

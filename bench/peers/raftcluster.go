@@ -24,7 +24,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"sluice/bench"
+	"sluice/bench/compare"
 	"sluice/bench/local"
 	"sluice/raftfsm/logstore"
 )
@@ -82,12 +82,12 @@ func startRaft(ctx context.Context, p *plan, dir string) (*server, error) {
 		s.stop()
 		return nil, err
 	}
-	s.load = func(ctx context.Context) (bench.PeerRound, error) { return raftLoad(ctx, s.targets, p) }
+	s.load = func(ctx context.Context) (compare.PeerRound, error) { return raftLoad(ctx, s.targets, p) }
 	return s, nil
 }
 
 // raftLoad has whoever leads propose entries: first those of the warm-up.
-func raftLoad(ctx context.Context, targets []string, p *plan) (round bench.PeerRound, err error) {
+func raftLoad(ctx context.Context, targets []string, p *plan) (round compare.PeerRound, err error) {
 	client := &http.Client{Timeout: p.duration + p.warmup + time.Minute}
 	for _, d := range []time.Duration{p.warmup, p.duration} {
 		if d == 0 {
@@ -221,7 +221,7 @@ func raftNode(ctx context.Context, args []string, stdout io.Writer) (err error) 
 }
 
 // proposeEntries proposes one entry after the other, from so many callers at once.
-func proposeEntries(r *raft.Raft, callers int, d time.Duration) bench.PeerRound {
+func proposeEntries(r *raft.Raft, callers int, d time.Duration) compare.PeerRound {
 	entry := make([]byte, raftEntry)
 	took := make([][]time.Duration, callers)
 	var failed atomic.Int64
@@ -243,7 +243,7 @@ func proposeEntries(r *raft.Raft, callers int, d time.Duration) bench.PeerRound 
 	seconds := time.Since(begin).Seconds()
 	all := slices.Concat(took...)
 	slices.Sort(all)
-	round := bench.PeerRound{Throughput: float64(len(all)) / seconds, Admitted: int64(len(all)), Failed: failed.Load()}
+	round := compare.PeerRound{Throughput: float64(len(all)) / seconds, Admitted: int64(len(all)), Failed: failed.Load()}
 	if len(all) > 0 {
 		at := func(q float64) float64 { return float64(all[int(q*float64(len(all)-1))].Nanoseconds()) / 1e3 }
 		round.P50Micros, round.P99Micros = at(0.5), at(0.99)

@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"sluice/bench"
+	"sluice/bench/compare"
 )
 
 // measureRows fills in rows that have the same load. All their servers take turns in the same rounds.
@@ -45,7 +45,7 @@ func (p *plan) measureRows(ctx context.Context, rows []row, home string) error {
 	}
 	q.flood = first.addresses
 	before := subject.usage().Resident
-	peers, err := q.takeTurns(ctx, cmp.Or(first.group, first.Name), servers, func(s *server) (bench.PeerRound, error) {
+	peers, err := q.takeTurns(ctx, cmp.Or(first.group, first.Name), servers, func(s *server) (compare.PeerRound, error) {
 		round, _, err := q.measure(ctx, s)
 		return round, err
 	})

@@ -14,9 +14,10 @@ import (
 	"strings"
 	"time"
 
-	"sluice/bench"
 	"sluice/bench/apiclient"
+	"sluice/bench/compare"
 	"sluice/bench/floor"
+	"sluice/bench/load"
 	"sluice/bench/local"
 )
 
@@ -83,14 +84,14 @@ type server struct {
 	version   string
 	keys      []string // API keys to send; none: keys are made by its API
 	token     string   // access token to send; "": those of new accounts
-	check     *bench.CheckRequest
+	check     *load.CheckRequest
 	processes []*local.Process
 	behind    *server        // what it asks; nil for none
 	cluster   *local.Cluster // nil unless it is Sluice
 	// cpuClock, if not nil, replaces the CPU time of the processes in takeTurns. Tests set it.
 	cpuClock func() time.Duration
 	// load, where not nil, sends one round in place of the client of `sluice bench run`.
-	load func(ctx context.Context) (bench.PeerRound, error)
+	load func(ctx context.Context) (compare.PeerRound, error)
 }
 
 // stop ends its processes, the last one first.
@@ -342,7 +343,7 @@ func startGubernator(ctx context.Context, p *plan, _ string) (*server, error) {
 	if resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("its health check returns %s", resp.Status)
 	}
-	return &server{targets: []string{base}, keys: madeUp(p.keys), check: &bench.CheckRequest{
+	return &server{targets: []string{base}, keys: madeUp(p.keys), check: &load.CheckRequest{
 		Path: "/v1/GetRateLimits", Head: `{"requests":[{"name":"peers","uniqueKey":"`,
 		Tail:    fmt.Sprintf(`","hits":1,"limit":%d,"duration":%d}]}`, p.limit, p.window*1000),
 		Refused: `"OVER_LIMIT"`,

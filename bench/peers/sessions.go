@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"sluice/bench"
+	"sluice/bench/compare"
 	"sluice/bench/local"
 )
 
@@ -104,7 +104,7 @@ func startWithUsers(ctx context.Context, p *plan, dir string, nodes, count int, 
 		return nil, err
 	}
 	loop := call(u)
-	s.load = func(ctx context.Context) (bench.PeerRound, error) {
+	s.load = func(ctx context.Context) (compare.PeerRound, error) {
 		return s.warmedUp(p, func(d time.Duration) (local.Result, error) {
 			end := time.Now().Add(d)
 			return loop.Repeat(ctx, func(int) bool { return time.Now().Before(end) })

@@ -18,8 +18,10 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"sluice/bench"
+	"sluice/bench/compare"
 	"sluice/bench/local"
+	"sluice/bench/option"
+	"sluice/bench/report"
 )
 
 // row is one promise: a kind of load, what is measured, and what it is compared with, in turn.
@@ -31,8 +33,8 @@ type row struct {
 	// MostCPU is the greatest ratio of the servers' CPU time for a request, 0 if there is none.
 	MostCPU float64 `json:"most_cpu,omitempty"`
 	// Reference and Subject are what the ratio is of.
-	Reference bench.Peer `json:"reference,omitzero"`
-	Subject   bench.Peer `json:"subject,omitzero"`
+	Reference compare.Peer `json:"reference,omitzero"`
+	Subject   compare.Peer `json:"subject,omitzero"`
 	// AddressBytes is by how much the subject's resident memory grew for each address that it saw.
 	AddressBytes float64 `json:"address_bytes,omitempty"`
 	LeftOut      string  `json:"left_out,omitempty"`
@@ -153,7 +155,7 @@ func (p *plan) groups() (groups [][]row) {
 
 // table measures all rows, one after the other, each in rounds of its reference and its subject, and prints their ratios. What is measured before
 // an error is printed as well.
-func (p *plan) table(ctx context.Context, stdout io.Writer, output *bench.ReportFile) (err error) {
+func (p *plan) table(ctx context.Context, stdout io.Writer, output *report.File) (err error) {
 	dir, err := os.MkdirTemp("", "sluice-peers-")
 	if err != nil {
 		return fmt.Errorf("make a directory: %w", err)
@@ -183,14 +185,14 @@ func (p *plan) table(ctx context.Context, stdout io.Writer, output *bench.Report
 	if len(done) == 0 && err == nil {
 		return &usageError{"-only: no row has " + strconv.Quote(p.only.String()) + " in its name"}
 	}
-	provenance := bench.NewProvenance(p.command, "", commitOf(ctx))
+	provenance := report.NewProvenance(p.command, "", commitOf(ctx))
 	return errors.Join(err, p.printRows(stdout, provenance, done), p.applyBaseline(done), output.Write(func(w io.Writer) error {
 		e := json.NewEncoder(w)
 		e.SetIndent("", "  ")
 		return e.Encode(struct {
-			Kind       string           `json:"kind"`
-			Provenance bench.Provenance `json:"provenance"`
-			Rows       []row            `json:"rows"`
+			Kind       string            `json:"kind"`
+			Provenance report.Provenance `json:"provenance"`
+			Rows       []row             `json:"rows"`
 		}{"table", provenance, done})
 	}))
 }
@@ -276,7 +278,7 @@ func makeKeys(ctx context.Context, base string, p *plan) ([]string, error) {
 	}
 	limit, window := p.limit, p.window
 	if p.scenario == "limits-check" {
-		limit, window = bench.MaxLimit, 1 // the checks' own limit is asked about
+		limit, window = option.MaxLimit, 1 // the checks' own limit is asked about
 	}
 	keys := make([]string, p.keys)
 	for i := range keys {
@@ -347,12 +349,12 @@ func medianOf[T any](rounds []T, figure func(*T) float64) float64 {
 	return median(figuresOf(rounds, figure))
 }
 
-func throughputOf(r *bench.PeerRound) float64 { return r.Throughput }
-func p50Of(r *bench.PeerRound) float64        { return r.P50Micros }
-func p99Of(r *bench.PeerRound) float64        { return r.P99Micros }
+func throughputOf(r *compare.PeerRound) float64 { return r.Throughput }
+func p50Of(r *compare.PeerRound) float64        { return r.P50Micros }
+func p99Of(r *compare.PeerRound) float64        { return r.P99Micros }
 
 // printRows prints the ratios of all rows.
-func (p *plan) printRows(w io.Writer, provenance bench.Provenance, rows []row) error {
+func (p *plan) printRows(w io.Writer, provenance report.Provenance, rows []row) error {
 	fmt.Fprintf(w, "%s\n%s, %s, %d cores, commit %s\n", strings.Join(provenance.Command, " "), provenance.Go, provenance.CPU, provenance.CPUs, provenance.Commit)
 	var pairs, latencies, clusters, midnights, disks, memories, clients []row
 	var counts row
@@ -396,24 +398,24 @@ func printPairs(w io.Writer, rows []row) error {
 			fmt.Fprintf(out, "%s\tleft out: %s\t\t\t\t\t\t\t\t\t\t\t\t\t\t\n", r.Name, r.LeftOut)
 			continue
 		}
-		ratios := bench.Ratios(&r.Subject, &r.Reference, throughputOf)
+		ratios := compare.Ratios(&r.Subject, &r.Reference, throughputOf)
 		if len(ratios) == 0 { // all requests failed
 			ratios = []float64{math.NaN()}
 		}
 		// What two cores that are busy with nothing else would give: all that one request costs, client and server.
-		cost := func(m *bench.PeerRound) float64 { return m.ServerMicros + m.ClientMicros }
-		server := func(m *bench.PeerRound) float64 { return m.ServerMicros }
+		cost := func(m *compare.PeerRound) float64 { return m.ServerMicros + m.ClientMicros }
+		server := func(m *compare.PeerRound) float64 { return m.ServerMicros }
 		fmt.Fprintf(out, "%s\t%.0f\t%.0f\t", r.Name, medianOf(r.Reference.Rounds, throughputOf), medianOf(r.Subject.Rounds, throughputOf))
 		fmt.Fprintf(out, "%.2f (%.2f-%.2f)\t%s\t", median(ratios), slices.Min(ratios), slices.Max(ratios), bound(">=", r.Least))
 		fmt.Fprintf(out, "%.1f\t", medianOf(r.Subject.Rounds, p99Of)/1000)
-		fmt.Fprintf(out, "%.2f\t%s\t", median(bench.Ratios(&r.Subject, &r.Reference, p99Of)), bound("<=", r.P99))
-		fmt.Fprintf(out, "%.2f\t", median(bench.Ratios(&r.Reference, &r.Subject, cost)))
-		later := func(m *bench.PeerRound) float64 { return m.LaterMicros }
-		for _, rounds := range [][]bench.PeerRound{r.Subject.Rounds, r.Reference.Rounds} {
+		fmt.Fprintf(out, "%.2f\t%s\t", median(compare.Ratios(&r.Subject, &r.Reference, p99Of)), bound("<=", r.P99))
+		fmt.Fprintf(out, "%.2f\t", median(compare.Ratios(&r.Reference, &r.Subject, cost)))
+		later := func(m *compare.PeerRound) float64 { return m.LaterMicros }
+		for _, rounds := range [][]compare.PeerRound{r.Subject.Rounds, r.Reference.Rounds} {
 			fmt.Fprintf(out, "%.1f (%.1f)\t", medianOf(rounds, server), medianOf(rounds, later))
 		}
-		others := figuresOf(slices.Concat(r.Subject.Rounds, r.Reference.Rounds), func(m *bench.PeerRound) float64 { return m.OtherCores })
-		fmt.Fprintf(out, "%.2f\t%s\t", median(bench.Ratios(&r.Subject, &r.Reference, server)), bound("<=", r.MostCPU))
+		others := figuresOf(slices.Concat(r.Subject.Rounds, r.Reference.Rounds), func(m *compare.PeerRound) float64 { return m.OtherCores })
+		fmt.Fprintf(out, "%.2f\t%s\t", median(compare.Ratios(&r.Subject, &r.Reference, server)), bound("<=", r.MostCPU))
 		fmt.Fprintf(out, "%.2f\t%d\t\n", slices.Max(others), r.Failed)
 	}
 	if err := out.Flush(); err != nil {

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/bench"
+	"sluice/bench/compare"
 )
 
 // TestTable_RefusesAtItsLimit has keys of one unit each.
@@ -28,7 +28,7 @@ func TestTable_RefusesAtItsLimit(t *testing.T) {
 	if err := json.Unmarshal(data, &report); err != nil || len(report.Rows) != 1 {
 		t.Fatalf("%v, %s", err, data)
 	}
-	for _, peer := range []bench.Peer{report.Rows[0].Reference, report.Rows[0].Subject} {
+	for _, peer := range []compare.Peer{report.Rows[0].Reference, report.Rows[0].Subject} {
 		if len(peer.Rounds) != 1 || peer.Rounds[0].Throughput <= 0 || peer.Rounds[0].ServerMicros <= 0 || peer.Rounds[0].ClientMicros <= 0 {
 			t.Errorf("%s: %+v", peer.Name, peer.Rounds)
 		}

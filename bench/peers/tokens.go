@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"sluice/bench"
+	"sluice/bench/compare"
 	"sluice/bench/local"
 )
 
@@ -79,10 +79,10 @@ func newTokens(ctx context.Context, p *plan, g *tokenGateway) (*server, error) {
 	}
 	loop, version := g.loop(), 0
 	loop.Connections = p.concurrency
-	g.load = func(ctx context.Context) (bench.PeerRound, error) {
+	g.load = func(ctx context.Context) (compare.PeerRound, error) {
 		version++
 		if err := g.cluster.ApplyLimits(ctx, g.settings(version)); err != nil {
-			return bench.PeerRound{}, err
+			return compare.PeerRound{}, err
 		}
 		return g.measured(p, func() (local.Result, error) { return loop.Once(ctx, 0, len(g.tokens)) })
 	}

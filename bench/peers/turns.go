@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"sluice/bench"
 	"sluice/bench/apiclient"
+	"sluice/bench/compare"
 )
 
 const (
@@ -103,18 +103,18 @@ type turns struct {
 	*plan
 	title   string
 	servers []*server
-	load    func(*server) (bench.PeerRound, error)
+	load    func(*server) (compare.PeerRound, error)
 
-	peers []bench.Peer // the results, in the order of servers
-	ended []*reading   // the end of each server's latest turn; nil once that turn is charged
+	peers []compare.Peer // the results, in the order of servers
+	ended []*reading     // the end of each server's latest turn; nil once that turn is charged
 }
 
 // takeTurns loads each server once in each round, and returns the servers' rounds. Each round begins with another server.
 // The CPU time of a turn includes the server's work until its next turn.
-func (p *plan) takeTurns(ctx context.Context, title string, servers []*server, load func(*server) (bench.PeerRound, error)) ([]bench.Peer, error) {
+func (p *plan) takeTurns(ctx context.Context, title string, servers []*server, load func(*server) (compare.PeerRound, error)) ([]compare.Peer, error) {
 	t := turns{plan: p, title: title, servers: servers, load: load, ended: make([]*reading, len(servers))}
 	for _, s := range servers {
-		t.peers = append(t.peers, bench.Peer{Name: s.name, Version: s.version})
+		t.peers = append(t.peers, compare.Peer{Name: s.name, Version: s.version})
 		if s.load == nil { // a server with its own load has had requests, and was measured before them
 			if err := p.measureIdle(ctx, s); err != nil {
 				return nil, err

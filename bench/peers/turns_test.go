@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"sluice/bench"
+	"sluice/bench/compare"
 )
 
 // busyPeriod is a time in which a simulated server uses so many cores.
@@ -36,7 +36,7 @@ func TestTurns_ChargeLaterWorkAndKeepItOutOfOtherTurns(t *testing.T) {
 			prompt := &server{cpuClock: func() time.Duration { return 0 }}
 			p := &plan{rounds: 2, duration: turn, stderr: io.Discard}
 			var want []float64 // the lazy server's CPU seconds after each turn
-			peers, err := p.takeTurns(t.Context(), "", []*server{lazy, prompt}, func(s *server) (bench.PeerRound, error) {
+			peers, err := p.takeTurns(t.Context(), "", []*server{lazy, prompt}, func(s *server) (compare.PeerRound, error) {
 				time.Sleep(turn) // on the test's own clock
 				if s == lazy {
 					for at := time.Second; at < tail; at += 2 * time.Second { // every other second is quiet
@@ -45,7 +45,7 @@ func TestTurns_ChargeLaterWorkAndKeepItOutOfOtherTurns(t *testing.T) {
 					busy = append(busy, busyPeriod{time.Now().Add(tail + turn), delayed, 1})
 					want, delayed = append(want, 0.1*tail.Seconds()+delayed.Seconds()), 0
 				}
-				return bench.PeerRound{Admitted: requests, ServerMicros: 50}, nil
+				return compare.PeerRound{Admitted: requests, ServerMicros: 50}, nil
 			})
 			if err != nil {
 				t.Fatal(err)

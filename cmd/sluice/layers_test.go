@@ -12,146 +12,48 @@ import (
 	"testing"
 )
 
-// layers is the one table of which package may import which. CONTRIBUTING.md explains it.
-var layers = []area{
-	{
-		folder:   "cmd/sluice",
-		uses:     "authapi/... bench bench/balances bench/floor bench/scale limiter/base/durable node/...",
-		testsUse: "docs/docstest limiter/calendar limiter/base/longtest limiter/quota raftfsm raftfsm/fsmtest raftfsm/logstore raftfsm/state",
-		rows: []string{
-			". internal/clitest systemtest systemtest/netfault",
-			"systemtest/applications systemtest/contract systemtest/manual systemtest/proxies systemtest/selling systemtest/upgrade",
-			"systemtest/internal/harness",
-			"internal/cli sluicetest systemtest/checker",
-			"internal/clustercli",
-			"internal/nodecli internal/probecli internal/requestcli",
-			"internal/accountcli internal/backupcli internal/benchcli internal/devcluster internal/keycli internal/limitcli",
-			"internal/adminclient internal/preview",
-			"internal/shell",
-		},
-	},
-	{
-		folder:   "node",
-		uses:     "authapi/... limiter limiter/allowance limiter/calendar limiter/base/durable limiter/quota raftfsm raftfsm/logstore raftfsm/shares raftfsm/state",
-		testsUse: "docs/docstest limiter/base/longtest raftfsm/fsmtest",
-		rows: []string{
-			"clustertest nodetest nodetest/acmetest tracing/tracingtest",
-			"nodetest/dnstest",
-			".",
-			"metrics",
-			"admin",
-			"admin/internal/status",
-			"limits/crowding membership/recovery",
-			"limits/rates",
-			"admin/adminhttp backup limits/departure limits/quotas secret/rotation settings",
-			"contents membership settings/impact",
-			"config", // above consensus, gossip and peer, which have their own small Config
-			"consensus admin/consolesession admin/diagnosis gossip metrics/history trust webhook",
-			"internal/certificates issuers limits peer privilege config/routes",
-			"adminapi",
-			"datadir config/netname tomlfile",
-			"accesslog backupfile clustertime internal/finding internal/span leaktest logging problem secret timeouts tracing wait",
-		},
-	},
-	{
-		folder: "authapi",
-		uses:   "limiter limiter/quota/balance limiter/calendar limiter/base/checksum limiter/base/durable limiter/quota raftfsm/state",
-		// Test doubles apply the real rules, and the tests of effects read settings as users write them.
-		testsUse: "limiter/base/longtest node/config raftfsm/batch raftfsm/record raftfsm/recordtest raftfsm/rules",
-		rows: []string{
-			"apitest",
-			"apitest/contract apitest/authtest apitest/authtest/idp apitest/authtest/issuertest grpcapi",
-			".",
-			"explain openapi/print",
-			"account/oauth operator",
-			"operator/internal/transfer",
-			"owner",
-			"prepaid",
-			"usage",
-			"account internal/consequence",
-			"effects keycheck organization ratelimit",
-			"gateway edge/idempotency internal/mailing",
-			"gateway/chatusage gateway/internal/readahead internal/testhook",
-			"edge",
-			"edge/browser edge/internal/http2 refusal",
-			"edge/callers edge/conn credential policy/advice usage/period",
-			"apiconfig policy",
-			"cluster edge/identity operator/importfile issuer account/password policy/route requestlog",
-			"policy/param",
-			"internal/header internal/mail internal/mail/mailtest internal/waiting",
-			"console console/renew gubernatorpb account/hashworker histogram usage/meter policy/price internal/queue duration openapi textfile tick warning web",
-		},
-	},
-	{
-		folder: "limiter",
-		rows: []string{
-			". internal/sim internal/table/simulated",
-			"allowance internal/debt internal/doubt internal/standin",
-			"internal/ledger quota",
-			"internal/tokenbucket internal/window",
-			"internal/table",
-			"internal/arena internal/clock internal/mapped internal/room internal/roster internal/stamps internal/wire",
-			"internal/rule",
-			"balance calendar checksum durable longtest",
-		},
-	},
-	{
-		folder:   "raftfsm",
-		uses:     "limiter/calendar limiter/base/durable limiter/quota",
-		testsUse: "limiter limiter/allowance limiter/base/longtest", // they make the IDs of quotas, and the log of real nodes
-		rows: []string{
-			"fsmtest",
-			". recordtest",
-			"rules",
-			"rules/internal/notice rules/storage rules/usage",
-			"batch",
-			"record shares",
-			"logstore state state/flatgen",
-		},
-	},
-	{
-		folder:   "bench", // it sees a cluster only through HTTP
-		testsUse: "limiter/base/longtest",
-		rows: []string{
-			". balances floor scale",
-			"internal/compare",
-			"internal/capacity",
-			"internal/accuracy internal/load internal/local",
-			"internal/fixture internal/wire",
-			"internal/apiclient",
-			"internal/option internal/report internal/stats",
-		},
-	},
-	{
-		folder:   "docs",
-		testsUse: "authapi/web/openapi",
-		rows:     []string{"docstest"},
-	},
+// forbiddenImports are the imports between the top-level folders that must never appear. Tests and their helpers may have them.
+var forbiddenImports = []struct{ from, to, except, reason string }{
+	{"limiter/...", "cmd/... node/... authapi/... raftfsm/... bench/...", "", "the limiter gets all that it needs as arguments"},
+	{"raftfsm/...", "cmd/... node/... authapi/... bench/...", "", "every replica must apply a command alike, whatever its node is doing"},
+	{"raftfsm/...", "limiter limiter/allowance", "", "those read the clock, and differ between nodes"},
+	{"authapi/...", "cmd/... node/... bench/...", "", "the API reaches the cluster through the interfaces of package replica"},
+	{"authapi/...", "raftfsm/...", "raftfsm/state raftfsm/base/...", "a handler proposes commands, and never applies them"},
+	{"node/...", "cmd/... bench/...", "", "a node does not know the command line"},
+	{"bench/...", "cmd/... node/... authapi/... raftfsm/... limiter/...", "", "it sees a cluster only through HTTP"},
+	{"cmd/...", "raftfsm/... limiter/...", "raftfsm/backupfile raftfsm/base/... limiter/base/...", "a command asks a node"},
 }
 
-// area is a folder of the module with the packages below it.
-type area struct {
-	folder string
-	// uses are the packages of other areas that this area may import. A name that ends with "/..." includes all below it.
-	uses string
-	// testsUse are the packages that tests and test helpers may import in addition.
-	testsUse string
-	// rows are the area's packages from top to bottom, relative to folder. A package may import only those in lower rows.
-	rows []string
-}
+// upwardImport is the one import between rooms that points up: settings that are put into force need the limiter.
+var upwardImport = [2]string{"node/settings", "node/limits"}
 
-// position returns the area of a package and the index of its row. The area is nil if the table lacks the package.
-func position(dir string) (*area, int) {
-	for i := range layers {
-		for row, names := range layers[i].rows {
-			for name := range strings.FieldsSeq(names) {
-				if path.Join(layers[i].folder, name) == dir {
-					return &layers[i], row
-				}
-			}
+// rooms returns the folders of the tree in CONTRIBUTING.md, from top to bottom.
+func rooms(t *testing.T) (list []string) {
+	t.Helper()
+	_, section, _ := strings.Cut(allTexts(t)["CONTRIBUTING.md"], "\n## Packages\n")
+	fence := markdownFence.FindStringSubmatch(section)
+	if fence == nil {
+		t.Fatal(`CONTRIBUTING.md has no tree under "Packages"`)
+	}
+	var top string
+	for line := range strings.Lines(fence[2]) {
+		name := path.Clean(strings.Fields(line)[0])
+		if strings.HasPrefix(line, " ") {
+			list = append(list, top+"/"+name)
+		} else {
+			top, list = name, append(list, name)
 		}
 	}
-	return nil, 0
+	return list
+}
+
+// roomOf returns the room of a package of authapi or node, and "" for any other package.
+func roomOf(dir string) string {
+	parts := strings.Split(dir, "/")
+	if parts[0] != "authapi" && parts[0] != "node" {
+		return ""
+	}
+	return path.Join(parts[:min(len(parts), 2)]...)
 }
 
 // matches reports whether one of the space-separated patterns names the package.
@@ -162,47 +64,53 @@ func matches(patterns, dir string) bool {
 	})
 }
 
-func TestLayers_ListEveryPackage(t *testing.T) {
+func TestLayers_TheTreeHasEveryRoom(t *testing.T) {
 	t.Parallel()
-	packages := modulePackages(t)
-	for dir := range packages {
-		if a, _ := position(dir); a == nil {
-			t.Errorf("%s is not in the table of layers: add it in cmd/sluice/layers_test.go, in a row above all that it imports", dir)
+	listed := rooms(t)
+	for _, room := range listed {
+		if _, err := fs.Stat(repository, room); err != nil {
+			t.Errorf("%s does not exist: remove it from the tree in CONTRIBUTING.md", room)
 		}
 	}
-	for _, a := range layers {
-		for name := range strings.FieldsSeq(strings.Join(a.rows, " ")) {
-			if dir := path.Join(a.folder, name); packages[dir] == nil {
-				t.Errorf("%s does not exist: remove it from the table of layers in cmd/sluice/layers_test.go", dir)
-			}
+	for dir := range modulePackages(t) {
+		if room := roomOf(dir); room != "" && !slices.Contains(listed, room) {
+			t.Errorf("%s is in no room: move it into one, or add %s to the tree in CONTRIBUTING.md", dir, room)
 		}
 	}
 }
 
 func TestLayers_ImportsPointDown(t *testing.T) {
 	t.Parallel()
-	const cure = "move the shared code down, or let the lower package declare a small interface"
+	listed := rooms(t)
 	for dir, files := range modulePackages(t) {
-		from, fromRow := position(dir)
-		for _, file := range files {
-			for _, spec := range file.syntax.Imports {
-				imported, own := strings.CutPrefix(strings.Trim(spec.Path.Value, `"`), "sluice/")
-				to, toRow := position(imported)
-				switch {
-				case !own || from == nil || to == nil: // TestLayers_ListEveryPackage reports missing packages
-				case !file.test && !isTestHelper(dir) && isTestHelper(imported):
-					t.Errorf("%s imports %s, which is only for tests", file.name, imported)
-				case to == from:
-					// A test may start the whole area around its package.
-					if !file.test && toRow <= fromRow {
-						t.Errorf("%s imports %s, which is not in a lower row of the table of layers: %s", file.name, imported, cure)
-					}
-				case !matches(from.uses, imported) && !((file.test || isTestHelper(dir)) && matches(from.testsUse, imported)):
-					t.Errorf("%s imports %s, but %s may use only %q: %s", file.name, imported, from.folder, from.uses, cure)
-				}
+		if isTestHelper(dir) {
+			continue
+		}
+		for _, imported := range ownImports(files, false) {
+			if reason := whyNotImport(listed, dir, imported); reason != "" {
+				t.Errorf("%s must not import %s: %s", dir, imported, reason)
 			}
 		}
 	}
+}
+
+// whyNotImport returns why the product's code in dir must not import a package, or "".
+func whyNotImport(listed []string, dir, imported string) (reason string) {
+	from, to := roomOf(dir), roomOf(imported)
+	switch {
+	case isTestHelper(imported):
+		return "it is only for tests"
+	case strings.Contains(dir, "/base/") && !strings.Contains(imported, "/base/"):
+		return "plumbing must be able to become a repository of its own"
+	case from != "" && to != "" && slices.Index(listed, to) < slices.Index(listed, from) && [2]string{from, imported} != upwardImport:
+		return "its room is higher in the tree of CONTRIBUTING.md; move the shared code down, or declare a small interface"
+	}
+	for _, rule := range forbiddenImports {
+		if matches(rule.from, dir) && matches(rule.to, imported) && !matches(rule.except, imported) {
+			return rule.reason
+		}
+	}
+	return ""
 }
 
 // TestLayers_HarnessLinksNoNode keeps the system tests quick to link: each of their folders imports the harness.

@@ -8,7 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/bench"
+	"sluice/bench/accuracy"
+	"sluice/bench/report"
 	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/base/longtest"
 )
@@ -51,7 +52,7 @@ func TestBenchAccuracy_TokenBucket_Long(t *testing.T) {
 }
 
 // benchAccuracy measures a limit of 10 with two patterns.
-func benchAccuracy(t *testing.T, c *harness.Cluster, args ...string) (report bench.Report) {
+func benchAccuracy(t *testing.T, c *harness.Cluster, args ...string) (got accuracy.Report) {
 	t.Helper()
 	html := filepath.Join(t.TempDir(), "report.html")
 	args = append([]string{"bench", "accuracy", "--json", "--target", strings.Join(c.URLs, ","), "--limit", "10", "--requests", "300", "--deadline", "1m", "--html", html}, args...)
@@ -64,17 +65,17 @@ func benchAccuracy(t *testing.T, c *harness.Cluster, args ...string) (report ben
 	if err != nil {
 		t.Fatalf("sluice bench accuracy: %v\n%s%s", err, stdout, stderr.String())
 	}
-	if err := json.Unmarshal(stdout, &report); err != nil {
+	if err := json.Unmarshal(stdout, &got); err != nil {
 		t.Fatalf("report: %v\n%s", err, stdout)
 	}
-	if len(report.Results) != 2 || report.OverAdmitted {
-		t.Errorf("%d results, over-admitted %v, want 2 and false", len(report.Results), report.OverAdmitted)
+	if len(got.Results) != 2 || got.OverAdmitted {
+		t.Errorf("%d results, over-admitted %v, want 2 and false", len(got.Results), got.OverAdmitted)
 	}
-	if p := report.Provenance; report.Kind != bench.KindAccuracy || report.Schema != bench.SchemaReport || p.Cluster.Seen != 3 || p.Cluster.Fsync != "always" || len(p.Command) < 3 {
-		t.Errorf("%s %d, provenance %+v", report.Kind, report.Schema, p)
+	if p := got.Provenance; got.Kind != report.KindAccuracy || got.Schema != report.SchemaReport || p.Cluster.Seen != 3 || p.Cluster.Fsync != "always" || len(p.Command) < 3 {
+		t.Errorf("%s %d, provenance %+v", got.Kind, got.Schema, p)
 	}
 	if page, err := os.ReadFile(html); err != nil || !strings.Contains(string(page), "<span>hopping</span>") || !strings.Contains(string(page), "no limit was exceeded") {
 		t.Errorf("the page: %v\n%s", err, page)
 	}
-	return report
+	return got
 }

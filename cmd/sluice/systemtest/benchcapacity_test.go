@@ -13,13 +13,13 @@ import (
 	"testing"
 	"time"
 
-	"sluice/bench"
+	"sluice/bench/capacity"
 	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/base/longtest"
 )
 
-// capacity runs `sluice bench capacity` as a user would, with short steps.
-func capacity(t *testing.T, args ...string) (c bench.Capacity, stderr string, err error) {
+// runCapacity runs `sluice bench capacity` as a user would, with short steps.
+func runCapacity(t *testing.T, args ...string) (c capacity.Capacity, stderr string, err error) {
 	t.Helper()
 	run := exec.CommandContext(t.Context(), harness.Binary(), append([]string{"bench", "capacity", "--json", "--duration", "1s", "--warmup", "200ms"}, args...)...)
 	run.Env = harness.CleanEnvironment()
@@ -51,7 +51,7 @@ func TestBenchCapacity_AgreesWithWrk_Long(t *testing.T) {
 		return r
 	}
 	before := rate()
-	found, stderr, err := capacity(t, "--target", c.URLs[0], "--admin", strings.TrimPrefix(c.AdminURL(t, 1), "http://"), "--scenario", "verify-anonymous",
+	found, stderr, err := runCapacity(t, "--target", c.URLs[0], "--admin", strings.TrimPrefix(c.AdminURL(t, 1), "http://"), "--scenario", "verify-anonymous",
 		"--p99", "500ms", "--rounds", "2", "--need", "1")
 	after := rate()
 	switch {

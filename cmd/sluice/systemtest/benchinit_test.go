@@ -15,7 +15,10 @@ import (
 	"testing"
 	"time"
 
-	"sluice/bench"
+	"sluice/bench/accuracy"
+	"sluice/bench/capacity"
+	"sluice/bench/load"
+	"sluice/bench/option"
 	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/base/longtest"
 )
@@ -124,14 +127,14 @@ func TestBench_NeedsOnlyTheAdminListener_Long(t *testing.T) {
 		harness.Control{Cluster: c, T: t}.Run(1, "settings", "apply", file, "--yes", "--prune")
 	}
 
-	run := benchJSON[bench.LoadReport](t, "run --rate 150"+brief)
+	run := benchJSON[load.Report](t, "run --rate 150"+brief)
 	switch s := run.Steps[0]; {
 	case !slices.Equal(slices.Sorted(slices.Values(run.Targets)), slices.Sorted(slices.Values(c.URLs))):
 		t.Errorf("Targets is %v, want %v in any order\n%+v", run.Targets, c.URLs, run)
 	case run.Provenance.Cluster.Seen != 3:
 		t.Errorf("Cluster.Seen is %v, want 3\n%+v", run.Provenance.Cluster.Seen, run)
-	case s.Limit != bench.MaxLimit:
-		t.Errorf("Limit is %v, want %v\n%+v", s.Limit, bench.MaxLimit, run)
+	case s.Limit != option.MaxLimit:
+		t.Errorf("Limit is %v, want %v\n%+v", s.Limit, option.MaxLimit, run)
 	case s.Refused > 0:
 		t.Errorf("Refused is %v, want 0\n%+v", s.Refused, run)
 	case len(s.Usage) != 3:
@@ -139,10 +142,10 @@ func TestBench_NeedsOnlyTheAdminListener_Long(t *testing.T) {
 	case s.NodeMicros <= 0:
 		t.Errorf("NodeMicros is %v, want more than 0\n%+v", s.NodeMicros, run)
 	}
-	if usual := benchJSON[bench.LoadReport](t, "run --rate 50 --duration 1s --warmup 0s"+admin); usual.Keys != 16 {
+	if usual := benchJSON[load.Report](t, "run --rate 50 --duration 1s --warmup 0s"+admin); usual.Keys != 16 {
 		t.Errorf("a run without --keys has created %d keys, want 16", usual.Keys)
 	}
-	accuracy := benchJSON[bench.Report](t, "accuracy --limit 120 --window 2 --requests 200 --patterns round_robin --after 100ms"+admin)
+	accuracy := benchJSON[accuracy.Report](t, "accuracy --limit 120 --window 2 --requests 200 --patterns round_robin --after 100ms"+admin)
 	if len(accuracy.Targets) != 3 || accuracy.Algorithm != "fixed_window" || accuracy.Results[0].Admitted <= 100 {
 		t.Errorf("want fixed windows above the default limit: %+v", accuracy)
 	}
@@ -154,19 +157,19 @@ func TestBench_NeedsOnlyTheAdminListener_Long(t *testing.T) {
 	slow := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-turn }))
 	defer slow.Close()
 	apply(fmt.Sprintf(`routes = [{ name = "app", path = "/", upstream = %q, rules = [{ methods = ["GET"], scopes = ["orders:read"] }] }]`, slow.URL))
-	mixed := benchJSON[bench.LoadReport](t, "run --scenario mixed --mix gateway=4,limits-check=4,create-key=1 --path /orders --rate 40 --seed 1"+brief+" --duration 2s")
+	mixed := benchJSON[load.Report](t, "run --scenario mixed --mix gateway=4,limits-check=4,create-key=1 --path /orders --rate 40 --seed 1"+brief+" --duration 2s")
 	if s := mixed.Steps[0]; s.Admitted != s.Requests || s.Scenarios[0].Admitted == 0 || s.Scenarios[1].Admitted == 0 {
 		t.Errorf("want all requests admitted: %+v", s)
 	}
 	// On a busy machine the bench may blame itself for the bound, and exit with 1.
 	out, err := benchCommand(t, "capacity --json --scenario gateway --path /orders --rounds 1 --p99 500ms"+brief).Output()
-	var found bench.Capacity
+	var found capacity.Capacity
 	decodeErr := json.Unmarshal(out, &found)
 	switch {
 	case decodeErr != nil:
 		t.Errorf("capacity: got %q and error %v, want JSON: %v", out, err, decodeErr)
-	case (err != nil) != (found.Limit == bench.LimitProgram):
-		t.Errorf("capacity: got error %v with Limit %v, want an error exactly if Limit is %v\n%+v", err, found.Limit, bench.LimitProgram, found)
+	case (err != nil) != (found.Limit == capacity.LimitProgram):
+		t.Errorf("capacity: got error %v with Limit %v, want an error exactly if Limit is %v\n%+v", err, found.Limit, capacity.LimitProgram, found)
 	case found.Unknown != "":
 		t.Errorf("capacity: Unknown is %q, want it empty\n%+v", found.Unknown, found)
 	case found.Nodes != 3:
@@ -209,7 +212,7 @@ func TestBench_StopsAtTheCeiling_Long(t *testing.T) {
 	if out, err := benchCommand(t, low).CombinedOutput(); err == nil || !strings.Contains(string(out), "pass --admin") {
 		t.Errorf("checks for an account that nobody has admitted: %v\n%s", err, out)
 	}
-	if run := benchJSON[bench.LoadReport](t, low+" --scenario limits-check"); run.Steps[0].Admitted == 0 {
+	if run := benchJSON[load.Report](t, low+" --scenario limits-check"); run.Steps[0].Admitted == 0 {
 		t.Errorf("a load below the ceiling: %+v", run)
 	}
 }

@@ -9,7 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/bench"
+	"sluice/bench/load"
+	"sluice/bench/report"
 	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/base/longtest"
 )
@@ -32,7 +33,7 @@ func TestBenchRun_EveryScenario_Long(t *testing.T) {
 		"SLUICE_LIMITS__ANONYMOUS__LIMIT=1000000", "SLUICE_LIMITS__USER__LIMIT=1000000",
 	}})
 	targets := strings.Join(c.URLs, ",")
-	run := func(name string, args ...string) bench.LoadReport {
+	run := func(name string, args ...string) load.Report {
 		t.Helper()
 		html, output := filepath.Join(t.TempDir(), "report.html"), filepath.Join(t.TempDir(), "report.json")
 		stdout, stderr, err := runBench(t, append([]string{"--target", targets, "--scenario", name, "--duration", "1s", "--warmup", "0s", "--concurrency", "4",
@@ -41,22 +42,22 @@ func TestBenchRun_EveryScenario_Long(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v\n%s%s", name, err, stdout, stderr)
 		}
-		var report, written bench.LoadReport
-		if err := json.Unmarshal(stdout, &report); err != nil {
+		var got, written load.Report
+		if err := json.Unmarshal(stdout, &got); err != nil {
 			t.Fatalf("%s: %v\n%s", name, err, stdout)
 		}
 		file, err := os.ReadFile(output)
-		if err != nil || json.Unmarshal(file, &written) != nil || written.Seed != report.Seed {
+		if err != nil || json.Unmarshal(file, &written) != nil || written.Seed != got.Seed {
 			t.Errorf("%s: --output holds another report: %v", name, err)
 		}
 		page, err := os.ReadFile(html)
 		if err != nil || !strings.Contains(string(page), "<polyline") || !strings.Contains(string(page), "Sluice bench run: "+name) {
 			t.Errorf("%s: the page has no plot: %v", name, err)
 		}
-		p := report.Provenance
+		p := got.Provenance
 		switch {
-		case report.Kind != bench.KindLoad:
-			t.Errorf("%s: Kind is %v, want %v", name, report.Kind, bench.KindLoad)
+		case got.Kind != report.KindLoad:
+			t.Errorf("%s: Kind is %v, want %v", name, got.Kind, report.KindLoad)
 		case p.Cluster.Seen != 2:
 			t.Errorf("%s: Cluster.Seen is %v, want 2", name, p.Cluster.Seen)
 		case p.Cluster.Nodes != 2:
@@ -74,10 +75,10 @@ func TestBenchRun_EveryScenario_Long(t *testing.T) {
 		case p.Started.IsZero():
 			t.Errorf("%s: Started is zero, want a time", name)
 		}
-		if len(report.Notes) > 0 {
-			t.Errorf("%s: got the notes %q, want none", name, report.Notes)
+		if len(got.Notes) > 0 {
+			t.Errorf("%s: got the notes %q, want none", name, got.Notes)
 		}
-		for _, s := range report.Steps {
+		for _, s := range got.Steps {
 			switch {
 			case s.Admitted == 0:
 				t.Errorf("%s: Admitted is 0, want more\n%s", name, stdout)
@@ -99,9 +100,9 @@ func TestBenchRun_EveryScenario_Long(t *testing.T) {
 				t.Errorf("%s: Requests is %v, want %v\n%s", name, s.Requests, s.Nodes[0].Requests+s.Nodes[1].Requests, stdout)
 			}
 		}
-		return report
+		return got
 	}
-	for _, s := range bench.Scenarios() {
+	for _, s := range load.Scenarios() {
 		if r := run(s.Name); len(r.Steps) != 1 || r.Loop != "closed" || r.Steps[0].Rate != 0 {
 			t.Errorf("%s: want one step of a closed loop: %+v", s.Name, r)
 		}

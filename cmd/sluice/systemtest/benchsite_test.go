@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/bench"
+	"sluice/bench/load"
 	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/base/longtest"
 )
@@ -79,7 +79,7 @@ limits.policies = [
 		key + gateway + "/orders": "credits",
 		key + gateway + "/paid":   "routed streams",
 	} {
-		report := benchJSON[bench.LoadReport](t, "run --rate 10 --duration 1s --warmup 0s --admin "+c.AdminURL(t, 1)+flags)
+		report := benchJSON[load.Report](t, "run --rate 10 --duration 1s --warmup 0s --admin "+c.AdminURL(t, 1)+flags)
 		got := strings.Join(names.FindAllString(strings.Join(report.Notes, "\n"), -1), " ")
 		if got != want {
 			t.Errorf("with %q: got the skipped policies %q, want %q", flags, got, want)

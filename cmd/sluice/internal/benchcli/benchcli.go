@@ -14,8 +14,12 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"sluice/bench"
+	"sluice/bench/accuracy"
 	"sluice/bench/balances"
+	"sluice/bench/compare"
+	"sluice/bench/load"
+	"sluice/bench/option"
+	"sluice/bench/report"
 	"sluice/cmd/sluice/internal/shell"
 )
 
@@ -57,25 +61,25 @@ type benchAccuracyCommand struct {
 // Variables are what the help takes from the package bench.
 func Variables() kong.Vars {
 	var names []string
-	for _, p := range bench.Patterns() {
+	for _, p := range accuracy.Patterns() {
 		names = append(names, p.Name)
 	}
 	var scenarios []string
-	for _, s := range bench.Scenarios() {
+	for _, s := range load.Scenarios() {
 		scenarios = append(scenarios, s.Name)
 	}
 	return kong.Vars{
 		"benchTargets": strings.Join(benchDefaultTargets, ","),
 		"benchTrials":  strings.Join(balances.Names(), ", "), "benchUpstream": benchDefaultUpstream,
-		"benchPatterns": strings.Join(names, ", "), "benchWindow": strconv.FormatInt(bench.DefaultWindow, 10),
-		"benchConcurrency": strconv.Itoa(bench.DefaultConcurrency), "benchDuration": bench.DefaultDuration.String(),
-		"benchScenarios": strings.Join(scenarios, ", "), "benchStep": bench.DefaultStep.String(), "benchWarmup": bench.DefaultWarmup.String(),
-		"benchConnections": strconv.Itoa(bench.DefaultConnections), "benchUsers": strconv.Itoa(bench.DefaultUsers),
-		"benchKeys": strconv.Itoa(bench.DefaultKeys), "benchZipf": strconv.FormatFloat(bench.DefaultZipfExponent, 'f', -1, 64), "benchPath": bench.DefaultPath,
-		"benchAddresses":       strconv.Itoa(bench.DefaultAddresses),
-		"benchThroughputBound": strconv.FormatFloat(bench.DefaultThroughputBound, 'f', -1, 64),
-		"benchLatencyBound":    strconv.FormatFloat(bench.DefaultLatencyBound, 'f', -1, 64),
-		"benchAfter":           bench.DefaultAfter.String(), "benchTimeout": bench.DefaultTimeout.String(),
+		"benchPatterns": strings.Join(names, ", "), "benchWindow": strconv.FormatInt(accuracy.DefaultWindow, 10),
+		"benchConcurrency": strconv.Itoa(accuracy.DefaultConcurrency), "benchDuration": accuracy.DefaultDuration.String(),
+		"benchScenarios": strings.Join(scenarios, ", "), "benchStep": load.DefaultStep.String(), "benchWarmup": load.DefaultWarmup.String(),
+		"benchConnections": strconv.Itoa(load.DefaultConnections), "benchUsers": strconv.Itoa(load.DefaultUsers),
+		"benchKeys": strconv.Itoa(load.DefaultKeys), "benchZipf": strconv.FormatFloat(load.DefaultZipfExponent, 'f', -1, 64), "benchPath": load.DefaultPath,
+		"benchAddresses":       strconv.Itoa(load.DefaultAddresses),
+		"benchThroughputBound": strconv.FormatFloat(compare.DefaultThroughputBound, 'f', -1, 64),
+		"benchLatencyBound":    strconv.FormatFloat(compare.DefaultLatencyBound, 'f', -1, 64),
+		"benchAfter":           accuracy.DefaultAfter.String(), "benchTimeout": option.DefaultTimeout.String(),
 	}
 }
 
@@ -85,7 +89,7 @@ func (c *benchAccuracyCommand) Run(ctx context.Context, env shell.Env) error {
 		return shell.Usagef("--deadline: want 1s to 24h, not %v", c.Deadline)
 	}
 	if c.Requests < 0 {
-		return shell.Usagef("--requests: want 1 to %d, not %d", bench.MaxRequests, c.Requests)
+		return shell.Usagef("--requests: want 1 to %d, not %d", accuracy.MaxRequests, c.Requests)
 	}
 	if c.Key != "" && (c.Limit != nil || c.Window != nil) {
 		return shell.Usagef("--limit and --window: are for new keys; --key has its own limit")
@@ -117,20 +121,20 @@ func (c *benchAccuracyCommand) Run(ctx context.Context, env shell.Env) error {
 	if c.Trials != nil {
 		return c.runTrials(ctx, env, cluster, files)
 	}
-	measurement := bench.Accuracy{
+	measurement := accuracy.Accuracy{
 		Targets: cluster.targets, APIHost: cluster.apiHost, Trust: cluster.trust, Operators: cluster.operators,
 		Limits: c.Limit, Window: window, Fixed: c.Algorithm == "fixed_window", Tokens: c.Algorithm == "token_bucket", Patterns: c.Patterns,
 		Requests: c.Requests, Concurrency: c.Concurrency, Duration: c.Duration, After: c.After, Timeout: c.Timeout,
 		ClockSkew: c.ClockSkew, Key: c.Key, Token: c.Token, Organization: c.Organization, Seed: c.Seed, Version: env.Build.Version,
-		Command: bench.WithoutSecrets(slices.Concat([]string{"sluice"}, env.Args)), Commit: env.Build.Commit,
-		Progress: func(p bench.Progress) {
+		Command: report.WithoutSecrets(slices.Concat([]string{"sluice"}, env.Args)), Commit: env.Build.Commit,
+		Progress: func(p accuracy.Progress) {
 			if p.Doing != "" {
 				fmt.Fprintf(c.progress(env), "sluice bench: %s\n", p.Doing)
 			}
 		},
 	}
 	report, err := measurement.Run(ctx)
-	var options *bench.OptionError
+	var options *option.Error
 	if errors.As(err, &options) {
 		return shell.Usagef("%s", err.Error())
 	}

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"sluice/bench"
+	"sluice/bench/capacity"
 	"sluice/cmd/sluice/internal/shell"
 )
 
@@ -49,7 +49,7 @@ func (c *benchCapacityCommand) Run(ctx context.Context, env shell.Env) error {
 		printNotes(env, report.Notes)
 		return err
 	}
-	capacity, failed := bench.CapacityOf(report, c.Need)
+	capacity, failed := capacity.Of(report, c.Need)
 	if failed != nil {
 		return errors.Join(err, failed)
 	}

@@ -11,7 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"sluice/bench"
+	"sluice/bench/apiclient"
+	"sluice/bench/load"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/admin/history"
@@ -38,8 +39,8 @@ type benchClusterFlags struct {
 type benchCluster struct {
 	targets   []string
 	apiHost   string
-	trust     bench.Trust
-	operators []bench.Operator
+	trust     apiclient.Trust
+	operators []load.Operator
 }
 
 // cluster reads the flags, and asks the first admin listener for what they leave open.
@@ -90,7 +91,7 @@ func (f *benchClusterFlags) cluster(ctx context.Context, env shell.Env) (c bench
 }
 
 // readAdmin decodes the response to a GET request.
-func readAdmin[Response any](ctx context.Context, o bench.Operator, path string) (response Response, err error) {
+func readAdmin[Response any](ctx context.Context, o load.Operator, path string) (response Response, err error) {
 	ctx, cancel := context.WithTimeout(ctx, adminclient.DefaultTimeout)
 	defer cancel()
 	text, err := o.Get(ctx, path)
@@ -100,14 +101,14 @@ func readAdmin[Response any](ctx context.Context, o bench.Operator, path string)
 	return response, err
 }
 
-func listNodes(ctx context.Context, o bench.Operator) ([]history.Node, error) {
+func listNodes(ctx context.Context, o load.Operator) ([]history.Node, error) {
 	figures, err := readAdmin[struct{ Nodes []history.Node }](ctx, o, adminapi.GetFigures.Endpoint.Path()+"?series=cpu_cores")
 	return figures.Nodes, err
 }
 
 // certifiedDomain returns a name for which every node has an automatic certificate, or "". The bench still connects to each
 // node's address, because the name may lead to a load balancer.
-func certifiedDomain(ctx context.Context, o bench.Operator) (string, error) {
+func certifiedDomain(ctx context.Context, o load.Operator) (string, error) {
 	status, err := readAdmin[struct{ Domains []adminapi.Domain }](ctx, o, adminapi.GetCluster.Endpoint.Path())
 	for _, d := range status.Domains {
 		if d.ExpiresAt != nil && d.ExpiresAt.After(time.Now()) {
@@ -157,9 +158,9 @@ func apiHost(nodes []history.Node, targets []string) string {
 }
 
 // operator lets package bench call an admin listener.
-func operator(client *adminclient.Client) bench.Operator {
+func operator(client *adminclient.Client) load.Operator {
 	client = client.Quiet() // the warnings are about the bench's temporary organization, which the operator cannot act on
-	return bench.Operator{
+	return load.Operator{
 		Name: client.Name,
 		Get: func(ctx context.Context, path string) ([]byte, error) {
 			answer, err := client.Send(ctx, adminapi.Endpoint{Pattern: http.MethodGet + " " + path}, nil, "", http.NoBody)
@@ -175,7 +176,7 @@ func operator(client *adminclient.Client) bench.Operator {
 	}
 }
 
-func (f *benchClusterFlags) trust() (t bench.Trust, err error) {
+func (f *benchClusterFlags) trust() (t apiclient.Trust, err error) {
 	t.Insecure = f.Insecure
 	if f.CA == "" {
 		return t, nil

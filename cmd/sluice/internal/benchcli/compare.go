@@ -6,7 +6,8 @@ import (
 	"io"
 	"os"
 
-	"sluice/bench"
+	"sluice/bench/compare"
+	"sluice/bench/option"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/raftfsm/base/textfile"
 )
@@ -22,7 +23,7 @@ type benchCompareCommand struct {
 // maxReport bounds what is read as a report.
 const maxReport = 256 << 20
 
-func readMeasured(path string) (*bench.Measured, error) {
+func readMeasured(path string) (*compare.Measured, error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("read a report: %w", err)
@@ -35,7 +36,7 @@ func readMeasured(path string) (*bench.Measured, error) {
 	if data, err = textfile.Decode(data); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	measured, err := bench.ReadMeasured(data)
+	measured, err := compare.ReadMeasured(data)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
@@ -59,8 +60,8 @@ func (c *benchCompareCommand) Run(env shell.Env) error {
 	if err != nil {
 		return err
 	}
-	comparison, err := bench.CompareMeasured(first, second, bench.Tolerance{Throughput: c.ThroughputBound, Latency: c.LatencyBound})
-	var options *bench.OptionError
+	comparison, err := compare.CompareMeasured(first, second, compare.Tolerance{Throughput: c.ThroughputBound, Latency: c.LatencyBound})
+	var options *option.Error
 	if errors.As(err, &options) {
 		return shell.Usagef("%s", err.Error())
 	}

@@ -10,7 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"sluice/bench"
+	"sluice/bench/load"
+	"sluice/bench/option"
+	"sluice/bench/report"
 	"sluice/cmd/sluice/internal/shell"
 )
 
@@ -39,7 +41,7 @@ type benchReport interface {
 }
 
 // benchFiles are the report's files, which are there before the measurement begins.
-type benchFiles struct{ output, html *bench.ReportFile }
+type benchFiles struct{ output, html *report.File }
 
 // files makes sure that the report can be written at the end. The caller discards them.
 func (f *benchReportFlags) files() (*benchFiles, error) {
@@ -48,10 +50,10 @@ func (f *benchReportFlags) files() (*benchFiles, error) {
 	}
 	files := new(benchFiles)
 	var err error
-	if files.output, err = bench.NewReportFile(f.Output); err != nil {
+	if files.output, err = report.NewFile(f.Output); err != nil {
 		return nil, fmt.Errorf("--output: %w", err)
 	}
-	if files.html, err = bench.NewReportFile(f.HTML); err != nil {
+	if files.html, err = report.NewFile(f.HTML); err != nil {
 		files.discard()
 		return nil, fmt.Errorf("--html: %w", err)
 	}
@@ -109,12 +111,12 @@ func givenTo[T int | int64 | float64](wrong *error, flag string, v *T) T {
 }
 
 // uses reports whether the load has one of these scenarios.
-func (f *benchLoadFlags) uses(mix []bench.Share, names ...string) bool {
-	return slices.Contains(names, f.Scenario) || slices.ContainsFunc(mix, func(s bench.Share) bool { return slices.Contains(names, s.Scenario) })
+func (f *benchLoadFlags) uses(mix []load.Share, names ...string) bool {
+	return slices.Contains(names, f.Scenario) || slices.ContainsFunc(mix, func(s load.Share) bool { return slices.Contains(names, s.Scenario) })
 }
 
 // load reads the flags. One that would do nothing is wrong usage.
-func (f *benchLoadFlags) load(env shell.Env) (l bench.Load, err error) {
+func (f *benchLoadFlags) load(env shell.Env) (l load.Load, err error) {
 	mix, err := parseMix(f.Mix)
 	if err != nil {
 		return l, err
@@ -130,7 +132,7 @@ func (f *benchLoadFlags) load(env shell.Env) (l bench.Load, err error) {
 		is   bool
 		text string
 	}{
-		{f.Zipf != nil && f.Distribution != bench.Zipf, "--zipf: needs --distribution zipf"},
+		{f.Zipf != nil && f.Distribution != load.Zipf, "--zipf: needs --distribution zipf"},
 		{f.Path != "" && !f.uses(mix, "gateway"), "--path: is for the scenario gateway"},
 		{f.Limit != nil && !checks && !newKeys, "--limit: is for new keys of verify-key and gateway, and for limits-check; existing keys have their own limits"},
 		{f.Window != nil && !checks && !newKeys, "--window: is for new keys of verify-key and gateway, and for limits-check; existing keys have their own limits"},
@@ -140,11 +142,11 @@ func (f *benchLoadFlags) load(env shell.Env) (l bench.Load, err error) {
 			return l, shell.Usagef("%s", idle.text)
 		}
 	}
-	l = bench.Load{
+	l = load.Load{
 		Scenario: f.Scenario, Mix: mix, Concurrency: f.Concurrency, Addresses: f.Addresses, Distribution: f.Distribution, Path: f.Path,
 		Timeout: f.Timeout, APIKeys: f.Key, Token: f.Token, Organization: f.Organization, Seed: f.Seed, Nodes: f.ClusterSize,
-		Command: bench.WithoutSecrets(slices.Concat([]string{"sluice"}, env.Args)), Version: env.Build.Version, Commit: env.Build.Commit,
-		Progress: func(p bench.LoadProgress) { showProgress(f.progress(env), p) },
+		Command: report.WithoutSecrets(slices.Concat([]string{"sluice"}, env.Args)), Version: env.Build.Version, Commit: env.Build.Commit,
+		Progress: func(p load.Progress) { showProgress(f.progress(env), p) },
 	}
 	l.Users, l.Keys, l.ZipfExponent = givenTo(&err, "users", f.Users), givenTo(&err, "keys", f.Keys), givenTo(&err, "zipf", f.Zipf)
 	l.Limit, l.Window = givenTo(&err, "limit", f.Limit), givenTo(&err, "window", f.Window)
@@ -152,7 +154,7 @@ func (f *benchLoadFlags) load(env shell.Env) (l bench.Load, err error) {
 }
 
 // measure runs the load until it ends, a signal comes, or its time is over. A report may come with an error.
-func (f *benchLoadFlags) measure(ctx context.Context, env shell.Env, load bench.Load) (*bench.LoadReport, error) {
+func (f *benchLoadFlags) measure(ctx context.Context, env shell.Env, load load.Load) (*load.Report, error) {
 	ctx, stop := untilStopped(ctx)
 	defer stop()
 	ctx, cancel := context.WithTimeoutCause(ctx, f.Deadline, fmt.Errorf("not done within %v", f.Deadline))
@@ -163,7 +165,7 @@ func (f *benchLoadFlags) measure(ctx context.Context, env shell.Env, load bench.
 	}
 	load.Targets, load.APIHost, load.Trust, load.Operators = c.targets, c.apiHost, c.trust, c.operators
 	report, err := load.Run(ctx)
-	var options *bench.OptionError
+	var options *option.Error
 	if errors.As(err, &options) {
 		return nil, shell.Usagef("%s", err.Error())
 	}
@@ -187,20 +189,20 @@ func printNotes(env shell.Env, notes []string) {
 }
 
 // parseMix reads SCENARIO=WEIGHT.
-func parseMix(parts []string) ([]bench.Share, error) {
-	var mix []bench.Share
+func parseMix(parts []string) ([]load.Share, error) {
+	var mix []load.Share
 	for _, part := range parts {
 		name, text, found := strings.Cut(part, "=")
 		weight, err := strconv.Atoi(text)
 		if !found || err != nil {
 			return nil, shell.Usagef("--mix: want SCENARIO=WEIGHT, not %q", part)
 		}
-		mix = append(mix, bench.Share{Scenario: name, Weight: weight})
+		mix = append(mix, load.Share{Scenario: name, Weight: weight})
 	}
 	return mix, nil
 }
 
-func showProgress(w io.Writer, p bench.LoadProgress) {
+func showProgress(w io.Writer, p load.Progress) {
 	switch {
 	case p.Doing != "":
 		fmt.Fprintf(w, "sluice bench: %s\n", p.Doing)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/pelletier/go-toml/v2"
 
-	"sluice/bench"
+	"sluice/bench/load"
 	"sluice/node/adminapi"
 )
 
@@ -29,7 +29,7 @@ func (p policy) String() string {
 }
 
 // policyNotes names the policies whose cost is not in the report's figures, and which a customer's key would bring in.
-func (c *benchCluster) policyNotes(ctx context.Context, report *bench.LoadReport) []string {
+func (c *benchCluster) policyNotes(ctx context.Context, report *load.Report) []string {
 	if len(c.operators) == 0 {
 		return nil
 	}

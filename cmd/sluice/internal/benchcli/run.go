@@ -8,7 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"sluice/bench"
+	"sluice/bench/load"
+	"sluice/bench/stats"
 	"sluice/cmd/sluice/internal/shell"
 )
 
@@ -72,9 +73,9 @@ func (c *benchRunCommand) Run(ctx context.Context, env shell.Env) error {
 	}
 	if c.P99 > 0 && !c.FindMax {
 		switch verdict, text := report.Within(c.P99); verdict {
-		case bench.Exceeded:
+		case stats.Exceeded:
 			err = errors.Join(err, errors.New(text))
-		case bench.Unclear:
+		case stats.Unclear:
 			fmt.Fprintf(env.Stderr, "sluice bench: %s\n", text)
 		}
 	}
@@ -82,7 +83,7 @@ func (c *benchRunCommand) Run(ctx context.Context, env shell.Env) error {
 }
 
 // parseBeside reads SCENARIO=N and its bound; nil if there is none.
-func parseBeside(text string, p99 time.Duration) (*bench.Beside, error) {
+func parseBeside(text string, p99 time.Duration) (*load.Beside, error) {
 	if text == "" {
 		if p99 != 0 {
 			return nil, shell.Usagef("--beside-p99: needs --beside")
@@ -97,5 +98,5 @@ func parseBeside(text string, p99 time.Duration) (*bench.Beside, error) {
 	if p99 < 0 {
 		return nil, shell.Usagef("--beside-p99: want more than 0s, not %v", p99)
 	}
-	return &bench.Beside{Scenario: name, Concurrency: n, P99Micros: float64(p99.Microseconds())}, nil
+	return &load.Beside{Scenario: name, Concurrency: n, P99Micros: float64(p99.Microseconds())}, nil
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"sluice/bench"
+	"sluice/bench/option"
 	"sluice/bench/scale"
 	"sluice/cmd/sluice/internal/shell"
 )
@@ -43,7 +43,7 @@ func (f *benchScaleFlags) run(ctx context.Context, env shell.Env, rounds int, me
 		Command: slices.Concat([]string{"sluice"}, env.Args), Version: env.Build.Version, Commit: env.Build.Commit,
 		Progress: func(doing string) { fmt.Fprintf(f.progress(env), "sluice bench: %s\n", doing) },
 	})
-	if options, ok := errors.AsType[*bench.OptionError](err); ok {
+	if options, ok := errors.AsType[*option.Error](err); ok {
 		return shell.Usagef("%s", options.Error())
 	}
 	if report == nil {

@@ -10,8 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"sluice/bench"
 	"sluice/bench/balances"
+	"sluice/bench/option"
+	"sluice/bench/report"
 	"sluice/cmd/sluice/internal/shell"
 )
 
@@ -40,7 +41,7 @@ func (c *benchAccuracyCommand) runTrials(ctx context.Context, env shell.Env, clu
 		Targets: cluster.targets, APIHost: cluster.apiHost, Trust: cluster.trust, Operators: cluster.operators,
 		Names: c.Trials, Token: c.Token, Organization: c.Organization,
 		Upstream: cmp.Or(c.Upstream, benchDefaultUpstream), Duration: c.Duration, Connections: c.Concurrency, Timeout: c.Timeout,
-		Provenance: bench.NewProvenance(bench.WithoutSecrets(slices.Concat([]string{"sluice"}, env.Args)), env.Build.Version, env.Build.Commit),
+		Provenance: report.NewProvenance(report.WithoutSecrets(slices.Concat([]string{"sluice"}, env.Args)), env.Build.Version, env.Build.Commit),
 		Progress:   func(doing string) { fmt.Fprintf(env.Stderr, "sluice bench: %s\n", doing) },
 	}
 	if c.FaultCommand != "" {
@@ -54,7 +55,7 @@ func (c *benchAccuracyCommand) runTrials(ctx context.Context, env shell.Env, clu
 		}
 	}
 	report, err := trials.Run(ctx)
-	if options, ok := errors.AsType[*bench.OptionError](err); ok {
+	if options, ok := errors.AsType[*option.Error](err); ok {
 		return shell.Usagef("%s", options.Error())
 	}
 	if report == nil {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/bench"
+	"sluice/bench/load"
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
 	"sluice/node/nodetest"
@@ -72,7 +72,7 @@ func TestSelfService_BenchPassesARouteWithScopes(t *testing.T) {
 	upstream := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer upstream.Close()
 	n := newFileNode(t, guardedRoute(upstream.URL)).start()
-	var report bench.LoadReport
+	var report load.Report
 	stdout := n.must("bench", "run", "--target", nodetest.PublicURL(n.member), "--scenario", "gateway", "--path", "/admin",
 		"--duration", "1s", "--warmup", "0s", "--rate", "10", "--keys", "2", "--json")
 	if err := json.Unmarshal([]byte(stdout), &report); err != nil || len(report.Steps) != 1 || report.Steps[0].Admitted == 0 {

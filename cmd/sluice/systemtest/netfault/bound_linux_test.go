@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/bench"
+	"sluice/bench/accuracy"
 )
 
 // bound is what may have been admitted at most.
@@ -18,21 +18,21 @@ type bound struct {
 
 // verify judges the admissions of each bucket by the rule of sliding windows.
 func verify(answers []answer, b bound) (buckets, admitted int, problems []string) {
-	byBucket := map[*bucket][]bench.Sample{}
+	byBucket := map[*bucket][]accuracy.Sample{}
 	for _, a := range answers {
 		if a.status == http.StatusOK {
 			admitted++
 			least, most := b.clocks.offsets(a)
 			a.sent, a.got = a.sent.Add(least), a.got.Add(most)
-			byBucket[a.bucket] = append(byBucket[a.bucket], bench.Sample{Outcome: bench.Admitted, Reset: a.end, Sent: a.sent.UnixMicro(), Received: a.got.UnixMicro()})
+			byBucket[a.bucket] = append(byBucket[a.bucket], accuracy.Sample{Outcome: accuracy.Admitted, Reset: a.end, Sent: a.sent.UnixMicro(), Received: a.got.UnixMicro()})
 		}
 	}
 	for bucket, samples := range byBucket {
-		rule := bench.Rule{Limit: bucket.limit, Window: int64(bucket.window / time.Second), Sliding: true}
+		rule := accuracy.Rule{Limit: bucket.limit, Window: int64(bucket.window / time.Second), Sliding: true}
 		if b.excess != nil {
 			rule.Limit += b.excess(bucket)
 		}
-		if j := bench.Check(rule, bench.Bounds{}, samples); j.Over() > 0 || j.Misnamed > 0 {
+		if j := accuracy.Check(rule, accuracy.Bounds{}, samples); j.Over() > 0 || j.Misnamed > 0 {
 			problems = append(problems, fmt.Sprintf("%s (%d in %v): %v too many, %d with an impossible reset", bucket.name, rule.Limit, bucket.window, j.Over(), j.Misnamed))
 		}
 	}
