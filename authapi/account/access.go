@@ -100,7 +100,7 @@ func (s *Service) ChangePassword(ctx context.Context, p PasswordChange) (Standin
 	}
 	stays, err := s.standingAccess(&p, maxRead)
 	if err != nil {
-		s.log.Error("the keys and identities were not listed after a password change", "error", err, "user", p.User.ID)
+		s.cfg.Logger.Error("the keys and identities were not listed after a password change", "error", err, "user", p.User.ID)
 		stays.More = true
 	}
 	stays.Unfinished = unfinished
@@ -111,7 +111,7 @@ func (s *Service) ChangePassword(ctx context.Context, p PasswordChange) (Standin
 func (s *Service) step(ctx context.Context, cmd state.Command) (state.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.HandlerTimeout)
 	defer cancel()
-	return s.cluster.Propose(ctx, cmd)
+	return s.cfg.Cluster.Propose(ctx, cmd)
 }
 
 // changedAfterAll reports whether the user has the new password, although its command has failed with err.
@@ -122,10 +122,10 @@ func (s *Service) changedAfterAll(p *PasswordChange, err error) bool {
 
 // userAfter returns a user after a command that has failed with err, if it may have been applied. Otherwise it returns nil.
 func (s *Service) userAfter(err error, id string) *state.User {
-	if !errors.Is(err, state.ErrUnknown) || s.cluster.CatchUp() != nil {
+	if !errors.Is(err, state.ErrUnknown) || s.cfg.Cluster.CatchUp() != nil {
 		return nil
 	}
-	user, _ := s.state.User(id) // the caller reports the command's error
+	user, _ := s.cfg.State.User(id) // the caller reports the command's error
 	return user
 }
 
@@ -141,7 +141,7 @@ func (s *Service) passwordCommand(p *PasswordChange) (state.Command, error) {
 	if !c.Unlink {
 		return c, nil
 	}
-	identities, err := s.state.IdentitiesOf(p.User.ID)
+	identities, err := s.cfg.State.IdentitiesOf(p.User.ID)
 	for _, i := range identities {
 		c.Audit = append(c.Audit, p.Event(EventIdentityUnlinked, p.User.PersonalOrg, replica.KindUser, p.User.ID,
 			"provider", i.Provider, "subject", i.Subject, "reason", EndPasswordChanged))
@@ -155,7 +155,7 @@ func (s *Service) passwordCommand(p *PasswordChange) (state.Command, error) {
 func (s *Service) standingAccess(p *PasswordChange, maxRead int) (StandingAccess, error) {
 	userID, roles := p.User.ID, p.roles
 	a := StandingAccess{Identities: []StandingIdentity{}, APIKeys: []StandingKey{}, Members: []StandingMember{}}
-	identities, err := s.state.IdentitiesOf(userID)
+	identities, err := s.cfg.State.IdentitiesOf(userID)
 	if err != nil {
 		return a, err
 	}
@@ -205,7 +205,7 @@ func (s *Service) standingAccess(p *PasswordChange, maxRead int) (StandingAccess
 				k.Name = ""
 			}
 			// A key that has ended only with its maker comes back if that revocation is undone.
-			cause, err := replica.UndoableCause(s.state, &k)
+			cause, err := replica.UndoableCause(s.cfg.State, &k)
 			if err != nil {
 				return false, err
 			}
@@ -225,12 +225,12 @@ func (s *Service) otherMembers(userID string, organizations []string) (list []St
 		if len(list) >= maxStandingMembers {
 			return list, true, nil
 		}
-		members, err := s.state.MembersOf(id, "", maxStandingMembers)
+		members, err := s.cfg.State.MembersOf(id, "", maxStandingMembers)
 		if err != nil {
 			return list, true, err
 		}
 		for _, m := range members {
-			user, err := s.state.User(m.UserID)
+			user, err := s.cfg.State.User(m.UserID)
 			if err != nil {
 				return list, true, err
 			}

@@ -83,15 +83,7 @@ type Config struct {
 
 // Service answers the requests about users, sessions and tokens. It is safe for concurrent use.
 type Service struct {
-	cfg           Config
-	state         replica.State
-	cluster       *replica.Client
-	limits        policy.Limits
-	credentials   *credential.Store
-	passwords     *password.Hasher
-	idempotency   *idempotency.Store
-	organizations *organization.Service
-	log           *slog.Logger
+	cfg Config
 
 	registrationClosed atomic.Bool
 	// background is read-locked by the work that follows a response. A WaitGroup would not allow requests while [Service.Wait] waits.
@@ -100,11 +92,7 @@ type Service struct {
 
 // New returns the Service for cfg. It starts no goroutines.
 func New(cfg Config) *Service {
-	s := &Service{
-		cfg: cfg, state: cfg.State, cluster: cfg.Cluster, limits: cfg.Limits,
-		credentials: cfg.Credentials, passwords: cfg.Passwords, idempotency: cfg.Idempotency,
-		organizations: cfg.Organizations, log: cfg.Logger,
-	}
+	s := &Service{cfg: cfg}
 	s.SetRegistrationClosed(cfg.Auth.RegistrationClosed)
 	return s
 }

@@ -45,7 +45,7 @@ func (s *Service) SessionFor(c *edge.Call, user *state.User, organizationID stri
 	}
 	role := state.RoleOwner // of the personal organization
 	if organizationID != "" {
-		member, err := replica.Found(s.cluster, func() (*state.Membership, error) { return s.state.Membership(organizationID, user.ID) })
+		member, err := replica.Found(s.cfg.Cluster, func() (*state.Membership, error) { return s.cfg.State.Membership(organizationID, user.ID) })
 		if err != nil {
 			return state.Session{}, nil, err
 		}
@@ -71,7 +71,7 @@ func Created(c *edge.Call, user *state.User, session *state.Session, detail ...s
 
 // signedOut returns the audit events for sessions that the caller ends. The token's organization learns only of its own session.
 func (s *Service) signedOut(c *edge.Call, kind, id, reason string) ([]state.AuditEvent, error) {
-	user, err := s.state.User(c.Principal.UserID)
+	user, err := s.cfg.State.User(c.Principal.UserID)
 	if err != nil || user == nil {
 		return nil, err
 	}
@@ -97,11 +97,11 @@ func logsOf(user *state.User, chosen string) []string {
 // renewedToken issues the access token of a refresh that this node has applied. It reads the session and the user again, because
 // the node may have been behind an earlier change of the organization, or the verification of the address.
 func (s *Service) renewedToken(c *edge.Call, userID, sessionID, chosen string) (token string, expires int64, err error) {
-	session, err := s.state.Session(sessionID)
+	session, err := s.cfg.State.Session(sessionID)
 	if err != nil {
 		return "", 0, err
 	}
-	user, err := s.state.User(userID)
+	user, err := s.cfg.State.User(userID)
 	if err != nil {
 		return "", 0, err
 	}
@@ -109,7 +109,7 @@ func (s *Service) renewedToken(c *edge.Call, userID, sessionID, chosen string) (
 		return "", 0, SessionEnded()
 	}
 	organizationID := cmp.Or(chosen, session.OrganizationID, user.PersonalOrg)
-	member, err := s.state.Membership(organizationID, user.ID)
+	member, err := s.cfg.State.Membership(organizationID, user.ID)
 	if err != nil {
 		return "", 0, err
 	}

@@ -43,13 +43,13 @@ func (s *Service) handleDeleteMe(c *edge.Call) error {
 	ctx, cancel := c.Context()
 	defer cancel()
 	first := events[:min(len(events), accountEvents)]
-	if _, err := s.cluster.Propose(ctx, state.DeleteUser{UserID: user.ID, PasswordHash: user.PasswordHash, At: c.Now.UnixMilli(), Audit: first}); err != nil {
+	if _, err := s.cfg.Cluster.Propose(ctx, state.DeleteUser{UserID: user.ID, PasswordHash: user.PasswordHash, At: c.Now.UnixMilli(), Audit: first}); err != nil {
 		return err
 	}
 	for rest := events[len(first):]; len(rest) > 0; {
 		n := min(len(rest), accountEvents)
-		if _, err := s.cluster.Propose(ctx, state.AppendAudit{Events: rest[:n]}); err != nil {
-			s.log.Error("the end of memberships is not in the audit log", "error", err, "user", user.ID, "events", len(rest))
+		if _, err := s.cfg.Cluster.Propose(ctx, state.AppendAudit{Events: rest[:n]}); err != nil {
+			s.cfg.Logger.Error("the end of memberships is not in the audit log", "error", err, "user", user.ID, "events", len(rest))
 			break
 		}
 		rest = rest[n:]
@@ -63,18 +63,18 @@ func (s *Service) endsWithAccount(m state.Membership) (bool, error) {
 	if m.Role != state.RoleOwner {
 		return false, nil
 	}
-	members, err := s.state.MembersOf(m.OrganizationID, "", 2)
+	members, err := s.cfg.State.MembersOf(m.OrganizationID, "", 2)
 	return len(members) < 2, err
 }
 
 // checkOrganizationsMayEnd refuses to delete an account that would take a seller or a disabled organization with it.
 func (s *Service) checkOrganizationsMayEnd(user *state.User) error {
-	memberships, err := s.state.MembershipsOf(user.ID)
+	memberships, err := s.cfg.State.MembershipsOf(user.ID)
 	if err != nil {
 		return err
 	}
 	for _, m := range memberships {
-		org, err := s.state.Organization(m.OrganizationID)
+		org, err := s.cfg.State.Organization(m.OrganizationID)
 		if err != nil {
 			return err
 		}
@@ -99,7 +99,7 @@ func (s *Service) checkOrganizationsMayEnd(user *state.User) error {
 
 // accountEnds returns the audit events for deleting an account, in every organization concerned.
 func (s *Service) accountEnds(c *edge.Call, user *state.User) ([]state.AuditEvent, error) {
-	memberships, err := s.state.MembershipsOf(user.ID)
+	memberships, err := s.cfg.State.MembershipsOf(user.ID)
 	if err != nil {
 		return nil, err
 	}

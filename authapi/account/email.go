@@ -23,7 +23,7 @@ func (s *Service) NewUser(c *edge.Call, email string, vouched bool) state.User {
 func (s *Service) MailFirstCode(c *edge.Call, user *state.User) {
 	first, err := s.reserveFirstCode(c, user)
 	if err != nil {
-		s.log.Info("a new user got no mail to verify the address", "user", user.ID, "error", err, "request_id", c.RequestID)
+		s.cfg.Logger.Info("a new user got no mail to verify the address", "user", user.ID, "error", err, "request_id", c.RequestID)
 		return
 	}
 	first.Send()
@@ -160,7 +160,7 @@ func hasVerified(user *state.User, email string) bool {
 // verifiedBefore reports whether a code has nothing left to do, as at a second click on its link. It reads the user again, because
 // the two clicks may be concurrent.
 func (s *Service) verifiedBefore(userID, email string) bool {
-	user, _ := s.state.User(userID) // the caller reports the code's error
+	user, _ := s.cfg.State.User(userID) // the caller reports the code's error
 	return user != nil && hasVerified(user, email)
 }
 
@@ -183,7 +183,7 @@ func (s *Service) changeEmail(c *edge.Call, user *state.User, cmd state.VerifyEm
 		return err
 	}
 	cmd.Audit = replica.InOrder(c.Event(EventEmailChanged, user.PersonalOrg, replica.KindUser, user.ID), cmd.Audit[0])
-	holder, err := s.state.UserByEmail(cmd.NewEmail)
+	holder, err := s.cfg.State.UserByEmail(cmd.NewEmail)
 	if err != nil {
 		return err
 	}
@@ -205,7 +205,7 @@ func (s *Service) changeEmail(c *edge.Call, user *state.User, cmd state.VerifyEm
 func (s *Service) proposeEmail(c *edge.Call, cmd state.VerifyEmail) error {
 	ctx, cancel := c.Context()
 	defer cancel()
-	_, err := s.cluster.Propose(ctx, cmd)
+	_, err := s.cfg.Cluster.Propose(ctx, cmd)
 	if replica.RefusedWith(err, state.CodeConflict) { // the password or the address has just changed
 		return errEmailCode()
 	}

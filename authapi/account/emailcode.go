@@ -39,7 +39,7 @@ func emailBinding(user *state.User, sessionID string) string {
 
 // newEmailCode returns a code as it is mailed. sessionID and newEmail are "" for the present address.
 func (s *Service) newEmailCode(c *edge.Call, user *state.User, sessionID, newEmail string) (string, error) {
-	secrets, err := s.credentials.Secrets()
+	secrets, err := s.cfg.Credentials.Secrets()
 	if err != nil {
 		return "", err
 	}
@@ -52,7 +52,7 @@ func (s *Service) newEmailCode(c *edge.Call, user *state.User, sessionID, newEma
 
 // readEmailCode returns the address to which a code of the user was mailed. valid is false if the caller cannot use the code.
 func (s *Service) readEmailCode(c *edge.Call, user *state.User, text string) (email string, valid bool, err error) {
-	secrets, err := s.credentials.Secrets()
+	secrets, err := s.cfg.Credentials.Secrets()
 	if err != nil {
 		return "", false, err
 	}
@@ -64,7 +64,7 @@ func (s *Service) readEmailCode(c *edge.Call, user *state.User, text string) (em
 	boundTo := func(sessionID string) bool { return code.Binding == state.HashDigest(emailBinding(user, sessionID)) }
 	bound := boundTo("") || boundTo(c.Principal.SessionID)
 	if !bound && code.Session != "" && boundTo(code.Session) {
-		asking, err := s.state.TokenAuth(code.Session, user.ID, "")
+		asking, err := s.cfg.State.TokenAuth(code.Session, user.ID, "")
 		if err != nil {
 			return "", false, err
 		}

@@ -83,7 +83,7 @@ func (s *Service) handleBeginEnrolment(c *edge.Call) error {
 	if err := s.Reauthenticate(c, user, req.Password); err != nil {
 		return err
 	}
-	secrets, err := s.credentials.Secrets()
+	secrets, err := s.cfg.Credentials.Secrets()
 	if err != nil {
 		return err
 	}
@@ -137,7 +137,7 @@ func (s *Service) handleEnrol(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	secrets, err := s.credentials.Secrets()
+	secrets, err := s.cfg.Credentials.Secrets()
 	if err != nil {
 		return err
 	}
@@ -197,6 +197,6 @@ func (s *Service) setFactor(c *edge.Call, user *state.User, set state.SetSecondF
 	)
 	ctx, cancel := c.Context()
 	defer cancel()
-	_, err := s.cluster.Propose(ctx, set)
+	_, err := s.cfg.Cluster.Propose(ctx, set)
 	return err
 }

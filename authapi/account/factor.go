@@ -72,7 +72,7 @@ func (s *Service) useTOTP(c *edge.Call, user *state.User, code string, guesses c
 	if err != nil {
 		return false, fmt.Errorf("open the second factor of %s: %w", user.ID, err)
 	}
-	attempt := policy.CodeAttempt(s.limits, guesses.subject)
+	attempt := policy.CodeAttempt(s.cfg.Limits, guesses.subject)
 	if err := c.Guard(attempt, user); err != nil {
 		return false, err
 	}
@@ -101,7 +101,7 @@ func (s *Service) useRecoveryCode(c *edge.Call, user *state.User, code string) (
 func (s *Service) useCode(c *edge.Call, use state.UseCode) (bool, error) {
 	ctx, cancel := c.Context()
 	defer cancel()
-	_, err := s.cluster.Propose(ctx, use)
+	_, err := s.cfg.Cluster.Propose(ctx, use)
 	if replica.RefusedWith(err, state.CodeAlreadyUsed) || replica.RefusedWith(err, state.CodeNotFound) {
 		return false, nil
 	}

@@ -29,7 +29,7 @@ func (s *Service) handleForgot(c *edge.Call) error {
 	if err := web.InvalidFields(missing); err != nil {
 		return err
 	}
-	if err := s.cluster.CatchUpToWrite(); err != nil {
+	if err := s.cfg.Cluster.CatchUpToWrite(); err != nil {
 		return err
 	}
 	if err := s.cfg.Mail.AdmitClient(c); err != nil {
@@ -47,7 +47,7 @@ func (s *Service) handleForgot(c *edge.Call) error {
 	go func() {
 		defer s.background.RUnlock()
 		if err := s.mailResetCode(r); err != nil {
-			s.log.Warn("a reset code was not mailed", "user", user.ID, "error", err, "request_id", r.event.RequestID)
+			s.cfg.Logger.Warn("a reset code was not mailed", "user", user.ID, "error", err, "request_id", r.event.RequestID)
 		}
 	}()
 	return c.WriteJSON(http.StatusAccepted, struct{}{}) // clients parse every response but a 204
@@ -101,7 +101,7 @@ func (s *Service) mayResetByMail(user *state.User, now time.Time, m *mailing.Mai
 	if hash != "" || s.HasProvisionalEmail(user) {
 		return true, nil
 	}
-	identities, err := s.state.IdentitiesOf(user.ID)
+	identities, err := s.cfg.State.IdentitiesOf(user.ID)
 	return err == nil && len(identities) == 0, err
 }
 
@@ -113,7 +113,7 @@ func (s *Service) isUnverifiedSellerAdmin(user *state.User) (bool, error) {
 	}
 	managed, _, err := s.organizationsOf(user.ID, []string{state.RoleOwner, state.RoleAdmin})
 	for _, id := range managed {
-		org, err := s.state.Organization(id)
+		org, err := s.cfg.State.Organization(id)
 		if err != nil {
 			return false, err
 		}

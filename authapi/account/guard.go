@@ -15,7 +15,7 @@ func (s *Service) passwordAttempt(set *policy.Set, from netip.Addr, name string,
 	if user != nil {
 		name += "\x00" + user.PasswordHash
 	}
-	return set.PasswordAttempt(s.limits, from, name)
+	return set.PasswordAttempt(s.cfg.Limits, from, name)
 }
 
 // Three codes in a million are valid at a time, so maxWrongCodes guesses succeed once in about 3,300 cases.
@@ -53,7 +53,7 @@ func (s *Service) GuardedBy(set *policy.Set, bucket limiter.BucketID, user *stat
 		}
 	}
 	for _, guesses := range []codeGuesses{signInGuesses(user), resetGuesses(user), removalGuesses(user)} {
-		if policy.CodeAttempt(s.limits, guesses.subject).Spends(bucket) {
+		if policy.CodeAttempt(s.cfg.Limits, guesses.subject).Spends(bucket) {
 			return true
 		}
 	}

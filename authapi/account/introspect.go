@@ -80,7 +80,7 @@ func (s *Service) withKeyFields(in *introspection, cred *credential.Entry, now t
 	if in != nil {
 		in.Owner, in.storedOwner = cred.Principal.CountedOwner(), cred.Principal.Owner
 		in.Environment, in.AllowedNetworks = cred.Principal.Environment, cred.Networks()
-		in.Metadata, err = s.credentials.Metadata(cred, now)
+		in.Metadata, err = s.cfg.Credentials.Metadata(cred, now)
 	}
 	return in, err
 }
@@ -102,7 +102,7 @@ func (s *Service) handleIntrospect(c *edge.Call) error {
 		if err := c.SpendWaived(); err != nil {
 			return err
 		}
-		if err := s.cluster.CatchUp(); err != nil {
+		if err := s.cfg.Cluster.CatchUp(); err != nil {
 			return err
 		}
 		in, err = s.introspect(c, token, org)
@@ -121,7 +121,7 @@ func (s *Service) handleIntrospect(c *edge.Call) error {
 	case err != nil:
 		return err
 	}
-	in.Active, in.Issuer = true, cmp.Or(in.Issuer, s.credentials.Tokens().Issuer())
+	in.Active, in.Issuer = true, cmp.Or(in.Issuer, s.cfg.Credentials.Tokens().Issuer())
 	return c.WriteJSON(http.StatusOK, in)
 }
 
@@ -137,7 +137,7 @@ func (s *Service) introspectedBy(caller *credential.Principal) string {
 // A spent refresh token is inactive even within its grace period. Errors are those of the credential store.
 func (s *Service) introspect(c *edge.Call, token, org string) (*introspection, error) {
 	hash := hashOf(token)
-	id, err := s.credentials.Identify([]byte(token), hash, c.Now)
+	id, err := s.cfg.Credentials.Identify([]byte(token), hash, c.Now)
 	switch {
 	case err != nil:
 		return nil, err
@@ -149,18 +149,18 @@ func (s *Service) introspect(c *edge.Call, token, org string) (*introspection, e
 		return s.introspectAccess(c, token, org)
 	case id.Kind == credential.KindUnknown:
 		return nil, id.Failure
-	case org == anyOrganization, c.Principal.Owner == "" && s.credentials.Issuers().HasSeller(org):
+	case org == anyOrganization, c.Principal.Owner == "" && s.cfg.Credentials.Issuers().HasSeller(org):
 		return s.introspectForeign(c, token, org)
 	}
 	return nil, nil
 }
 
 func (s *Service) introspectKey(c *edge.Call, hash [32]byte, org string) (*introspection, error) {
-	cred, err := s.credentials.LookupKey(c.Settings, hash, c.Now.UnixMilli())
+	cred, err := s.cfg.Credentials.LookupKey(c.Settings, hash, c.Now.UnixMilli())
 	if err != nil || org != anyOrganization && cred.Principal.OrganizationID != org || cred.CheckHolder() != nil {
 		return nil, err
 	}
-	key, err := s.state.Key(cred.Principal.KeyID)
+	key, err := s.cfg.State.Key(cred.Principal.KeyID)
 	if err != nil || key == nil {
 		return nil, err
 	}
@@ -175,11 +175,11 @@ func (s *Service) introspectKey(c *edge.Call, hash [32]byte, org string) (*intro
 }
 
 func (s *Service) introspectAccess(c *edge.Call, token, org string) (*introspection, error) {
-	cred, err := s.credentials.Examine(c.Settings, []byte(token), c.Asker(netip.Addr{}), c.Now)
+	cred, err := s.cfg.Credentials.Examine(c.Settings, []byte(token), c.Asker(netip.Addr{}), c.Now)
 	if err != nil || cred.CheckHolder() != nil {
 		return nil, err
 	}
-	cl, err := s.credentials.Tokens().Verify([]byte(token), c.Now)
+	cl, err := s.cfg.Credentials.Tokens().Verify([]byte(token), c.Now)
 	if err != nil {
 		return nil, err
 	}
@@ -194,12 +194,12 @@ func (s *Service) introspectAccess(c *edge.Call, token, org string) (*introspect
 	in.Scope, in.Owner = strings.Join(scopes, " "), cred.Principal.CountedOwner()
 	in.TokenType, in.ClientID = "Bearer", credential.OwnClient
 	in.Issued, in.Expires, in.ID = cl.IssuedAt/1000, cred.ValidTo/1000, cl.TokenID
-	in.SessionID, in.Audience = cl.SessionID, s.credentials.Tokens().Issuer()
+	in.SessionID, in.Audience = cl.SessionID, s.cfg.Credentials.Tokens().Issuer()
 	return in, nil
 }
 
 func (s *Service) introspectRefresh(c *edge.Call, presented credential.RefreshToken, org string) (*introspection, error) {
-	session, err := s.state.Session(presented.SessionID())
+	session, err := s.cfg.State.Session(presented.SessionID())
 	if err != nil {
 		return nil, err
 	}
@@ -229,7 +229,7 @@ func (s *Service) introspectRefresh(c *edge.Call, presented credential.RefreshTo
 
 // inDisabledOrganization reports whether the session's next access token would be for a disabled organization.
 func (s *Service) inDisabledOrganization(session *state.Session) (bool, error) {
-	auth, err := s.state.TokenAuth(session.ID, session.UserID, session.OrganizationID)
+	auth, err := s.cfg.State.TokenAuth(session.ID, session.UserID, session.OrganizationID)
 	return auth != nil && auth.OrganizationDisabled, err
 }
 
@@ -248,17 +248,17 @@ func (s *Service) introspectSession(c *edge.Call, userID, own, org string) (*int
 
 // introspectUser describes a member of org, and returns nil for anybody else. own is the token's organization, "" for the personal one.
 func (s *Service) introspectUser(userID, own, org string) (*introspection, error) {
-	user, err := s.state.User(userID)
+	user, err := s.cfg.State.User(userID)
 	if err != nil || user == nil || user.DeletedAt != 0 || user.DisabledAt != 0 {
 		return nil, err
 	}
-	if s.credentials.Lacks(user) != credential.NoRequirement {
+	if s.cfg.Credentials.Lacks(user) != credential.NoRequirement {
 		return nil, nil
 	}
 	if org == anyOrganization {
 		org = cmp.Or(own, user.PersonalOrg)
 	}
-	member, err := s.state.Membership(org, userID)
+	member, err := s.cfg.State.Membership(org, userID)
 	if err != nil || member == nil {
 		return nil, err
 	}
@@ -268,7 +268,7 @@ func (s *Service) introspectUser(userID, own, org string) (*introspection, error
 // introspectForeign describes a valid token of another issuer, and returns nil for anything else. Its organization is the seller
 // or none, because organization_id always means one of this cluster's.
 func (s *Service) introspectForeign(c *edge.Call, token, org string) (*introspection, error) {
-	cred, err := s.credentials.Examine(c.Settings, []byte(token), c.Asker(netip.Addr{}), c.Now)
+	cred, err := s.cfg.Credentials.Examine(c.Settings, []byte(token), c.Asker(netip.Addr{}), c.Now)
 	if err != nil || cred.Principal.Foreign == nil || org != anyOrganization && cred.Principal.OrganizationID != org || cred.CheckHolder() != nil {
 		return nil, err
 	}

@@ -17,7 +17,7 @@ const documentMaxAge = "public, max-age=60"
 
 // handleJWKS publishes every key that verifies, newest first. HS256 has no public half, so the ES256 key that is derived from it is listed.
 func (s *Service) handleJWKS(c *edge.Call) error {
-	set, err := s.credentials.Tokens().PublicKeys(c.Now)
+	set, err := s.cfg.Credentials.Tokens().PublicKeys(c.Now)
 	if err != nil {
 		return err
 	}
@@ -82,11 +82,11 @@ func (s *Service) metadata(now time.Time) (metadata, error) {
 		return metadata{}, web.NewProblem(http.StatusNotFound, state.CodeNotFound,
 			"there is no OAuth metadata, because public_url is not set; set it on every node to the URL that clients use")
 	}
-	algorithms, err := s.credentials.Tokens().Algorithms(now)
+	algorithms, err := s.cfg.Credentials.Tokens().Algorithms(now)
 	if err != nil {
 		return metadata{}, err
 	}
-	base := s.credentials.Tokens().Issuer()
+	base := s.cfg.Credentials.Tokens().Issuer()
 	return metadata{
 		Issuer: base, JWKSURI: base + "/.well-known/jwks.json",
 		ResponseTypes: []string{}, GrantTypes: []string{grantClient}, SigningAlgs: algorithms,

@@ -44,7 +44,7 @@ func (s *Service) handleToken(c *edge.Call) error {
 		return err
 	}
 	counted := c.Settings.CountedScopes(c.Principal.SelfService, scopes)
-	token, seconds, err := s.credentials.IssueForKey(c.Credential, strings.Join(scopes, " "), strings.Join(counted, " "), c.Now)
+	token, seconds, err := s.cfg.Credentials.IssueForKey(c.Credential, strings.Join(scopes, " "), strings.Join(counted, " "), c.Now)
 	if errors.Is(err, credential.ErrTooManyScopes) {
 		return invalidScope("the scopes do not fit into one token; name fewer in scope")
 	}
@@ -93,6 +93,6 @@ func (s *Service) introspectKeyToken(c *edge.Call, cred *credential.Entry, cl *c
 	return &introspection{
 		Scope:    strings.Join(cred.CountedScopes(c.Settings), " "),
 		ClientID: cl.Key.ID, TokenType: "Bearer", Subject: cl.Key.ID, ID: cl.TokenID, OrganizationID: cred.Principal.OrganizationID,
-		Issued: cl.IssuedAt / 1000, Expires: cred.ValidTo / 1000, Audience: s.credentials.Tokens().Issuer(),
+		Issued: cl.IssuedAt / 1000, Expires: cred.ValidTo / 1000, Audience: s.cfg.Credentials.Tokens().Issuer(),
 	}
 }

@@ -39,7 +39,7 @@ func (s *Service) TransferEmail(user *state.User, email string, event EventFunc)
 	if !s.ProvisionalEmails() {
 		return nil, nil
 	}
-	holder, err := s.state.UserByEmail(email)
+	holder, err := s.cfg.State.UserByEmail(email)
 	if holder == nil || holder.ID == user.ID || !holder.MustVerify {
 		return nil, err
 	}
@@ -75,7 +75,7 @@ func (s *Service) correctEmail(c *edge.Call, user *state.User, email string) (ma
 	mail := s.cfg.Mail.New(c, mailing.Verify, mailing.ToUser(&corrected)).Reserve(s.verifyLetter(code))
 	ctx, cancel := c.Context()
 	defer cancel()
-	_, err = s.cluster.Propose(ctx, state.SetEmail{
+	_, err = s.cfg.Cluster.Propose(ctx, state.SetEmail{
 		UserID: user.ID, OldEmail: user.Email, NewEmail: email, SessionID: c.Principal.SessionID,
 		Audit: []state.AuditEvent{c.Event(EventEmailChanged, user.PersonalOrg, replica.KindUser, user.ID)},
 	})

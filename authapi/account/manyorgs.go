@@ -20,13 +20,13 @@ const (
 // number of organizations. It deletes the excess of those without other members. If the account cannot be deleted for another
 // reason, it deletes nothing.
 func (s *Service) endManyOrganizations(c *edge.Call, user *state.User) error {
-	memberships, err := s.state.MembershipsOf(user.ID)
+	memberships, err := s.cfg.State.MembershipsOf(user.ID)
 	if err != nil || len(memberships) <= organizationsAtOnce {
 		return err
 	}
 	var alone []string
 	for _, m := range memberships {
-		others, err := HasOthers(s.state, m)
+		others, err := HasOthers(s.cfg.State, m)
 		switch {
 		case err != nil:
 			return err
@@ -49,7 +49,7 @@ func (s *Service) endManyOrganizations(c *edge.Call, user *state.User) error {
 	defer cancel()
 	errs := make([]error, len(commands))
 	replica.Concurrently(indexes, func(i int) {
-		if _, err := s.cluster.Propose(ctx, commands[i]); !replica.RefusedWith(err, state.CodeNotFound) {
+		if _, err := s.cfg.Cluster.Propose(ctx, commands[i]); !replica.RefusedWith(err, state.CodeNotFound) {
 			errs[i] = err
 		}
 	})

@@ -22,7 +22,7 @@ const (
 // UserWithEmail finds the account that has an address, nil if there is none.
 func (s *Service) UserWithEmail(address string) (*state.User, error) {
 	for _, form := range web.EmailForms(address) {
-		if user, err := s.state.UserByEmail(form); user != nil || err != nil {
+		if user, err := s.cfg.State.UserByEmail(form); user != nil || err != nil {
 			return user, err
 		}
 	}
@@ -56,7 +56,7 @@ func (s *Service) UserNamed(name string) (*state.User, error) {
 		return s.UserWithEmail(name)
 	}
 	if username, ok := web.NormalUsername(name); ok {
-		return s.state.UserByName(username)
+		return s.cfg.State.UserByName(username)
 	}
 	return nil, nil
 }

@@ -17,7 +17,7 @@ func (s *Service) reportNewPassword(c *edge.Call, user *state.User, replaced one
 	}
 	m := s.cfg.Mail.NewExempt(c, mailing.Password, mailing.ToUser(user)) // a thief could use up the client's limit first
 	if err := m.Admit(); err != nil {
-		s.log.Info("a new password was not reported by mail", "user", user.ID, "error", err, "request_id", c.RequestID)
+		s.cfg.Logger.Info("a new password was not reported by mail", "user", user.ID, "error", err, "request_id", c.RequestID)
 		return
 	}
 	m.Send(s.passwordLetter())

@@ -97,7 +97,7 @@ func (s *Service) handleRegister(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	once, err := s.idempotency.Begin(c)
+	once, err := s.cfg.Idempotency.Begin(c)
 	if err != nil {
 		return err
 	}
@@ -172,7 +172,7 @@ func (s *Service) register(c *edge.Call, once *idempotency.Once, user *state.Use
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	res, err := s.cluster.Propose(ctx, state.RegisterUser{
+	res, err := s.cfg.Cluster.Propose(ctx, state.RegisterUser{
 		User: *user, Organization: org, Session: session, Idempotency: record,
 		Audit: replica.InOrder(
 			replica.ByUser(user.ID, c.Event("user.registered", org.ID, replica.KindUser, user.ID)),
@@ -195,14 +195,14 @@ func (s *Service) firstRegistration(once *idempotency.Once, stored *state.Idempo
 	if err := once.Replay(stored, &first); err != nil {
 		return first, err
 	}
-	user, err := s.state.User(first.User.ID)
+	user, err := s.cfg.State.User(first.User.ID)
 	if err != nil {
 		return first, err
 	}
 	if user != nil && user.FactorAt != 0 { // the response holds tokens, so it would skip the second factor
 		return first, &state.Refusal{Code: state.CodeUsernameTaken}
 	}
-	keys, err := s.credentials.Secrets()
+	keys, err := s.cfg.Credentials.Secrets()
 	if err != nil {
 		return first, err
 	}
@@ -218,18 +218,18 @@ func (s *Service) firstRegistration(once *idempotency.Once, stored *state.Idempo
 
 // checkTaken refuses early what the state machine would refuse in the end. No account has the user name "".
 func (s *Service) checkTaken(username, email string) error {
-	u, err := s.state.UserByName(username)
+	u, err := s.cfg.State.UserByName(username)
 	if err != nil {
 		return err
 	}
-	was, err := s.state.WasUsername(username)
+	was, err := s.cfg.State.WasUsername(username)
 	if err != nil {
 		return err
 	}
 	if u != nil || was {
 		return &state.Refusal{Code: state.CodeUsernameTaken}
 	}
-	if u, err = s.state.UserByEmail(email); err != nil {
+	if u, err = s.cfg.State.UserByEmail(email); err != nil {
 		return err
 	}
 	if u != nil {
@@ -257,7 +257,7 @@ func (s *Service) NewSession(c *edge.Call, user *state.User) (state.Session, *To
 }
 
 func (s *Service) newSession(c *edge.Call, user *state.User, organizationID, role string) (state.Session, *TokensBody, error) {
-	keys, err := s.credentials.Secrets()
+	keys, err := s.cfg.Credentials.Secrets()
 	if err != nil {
 		return state.Session{}, nil, err
 	}
@@ -282,11 +282,11 @@ func (s *Service) newSession(c *edge.Call, user *state.User, organizationID, rol
 
 // accessToken issues a token of a user's session, and returns when it expires.
 func (s *Service) accessToken(c *edge.Call, user *state.User, session *state.Session, organizationID, role string) (string, int64, error) {
-	disabled, err := replica.OrganizationDisabled(s.state, organizationID)
+	disabled, err := replica.OrganizationDisabled(s.cfg.State, organizationID)
 	if err != nil {
 		return "", 0, err
 	}
-	return s.credentials.Tokens().IssueFor(credential.Holder{
+	return s.cfg.Credentials.Tokens().IssueFor(credential.Holder{
 		UserID: user.ID, SessionID: session.ID, OrganizationID: organizationID, Role: role, Disabled: disabled,
 		Deadline: s.cfg.Auth.SessionDeadline(session.CreatedAt), MustVerify: s.cfg.Auth.MustVerify(user),
 	}, c.Now)

@@ -97,7 +97,7 @@ func (s *Service) resetCodeKind(user *state.User, secret string, now time.Time) 
 		{resetHash(user, byMail, code), byMail, true},
 		{resetHash(user, byOperator, code), byOperator, true},
 	} {
-		issued, err := s.state.Once(try.hash)
+		issued, err := s.cfg.State.Once(try.hash)
 		if err != nil {
 			return "", err
 		}
@@ -112,7 +112,7 @@ func (s *Service) resetCodeKind(user *state.User, secret string, now time.Time) 
 // has proved its address before, it also unlinks all identities: they may belong to a stranger who registered with this address.
 // Keys and members stay, because customers may depend on them.
 func (s *Service) resetPassword(ctx context.Context, c *edge.Call, user *state.User, kind oneTime, set state.SetPassword) (*StandingAccess, error) {
-	identities, err := s.state.IdentitiesOf(user.ID)
+	identities, err := s.cfg.State.IdentitiesOf(user.ID)
 	if err != nil {
 		return nil, err
 	}

@@ -32,10 +32,10 @@ func (s *Service) handleRevokeToken(c *edge.Call) error {
 		return err
 	}
 	// A 200 promises that the token is dead, and any text may be a key that was just imported.
-	if err := s.cluster.CatchUpToWrite(); err != nil {
+	if err := s.cfg.Cluster.CatchUpToWrite(); err != nil {
 		return err
 	}
-	id, err := s.credentials.Identify([]byte(token), hashOf(token), c.Now)
+	id, err := s.cfg.Credentials.Identify([]byte(token), hashOf(token), c.Now)
 	switch id.Kind {
 	case credential.KindKey:
 		err = s.revokeKey(c, hashOf(token))
@@ -66,7 +66,7 @@ func errForeignType() *web.Problem {
 // refuseForeign returns a 400 for a token of another issuer, unless the token is certainly invalid. It asks the issuer if
 // necessary, so that all nodes give the same answer.
 func (s *Service) refuseForeign(c *edge.Call, token string) error {
-	_, err := s.credentials.ForeignToken(c.Settings, []byte(token), hashOf(token), policy.Asker{Addr: c.Client.Addr}, c.Now)
+	_, err := s.cfg.Credentials.ForeignToken(c.Settings, []byte(token), hashOf(token), policy.Asker{Addr: c.Client.Addr}, c.Now)
 	if refused, ok := errors.AsType[*web.Problem](err); ok {
 		return refused
 	}
@@ -80,7 +80,7 @@ func (s *Service) refuseForeign(c *edge.Call, token string) error {
 }
 
 func (s *Service) revokeAccess(c *edge.Call, token string) error {
-	cl, err := s.credentials.Tokens().Verify([]byte(token), c.Now)
+	cl, err := s.cfg.Credentials.Tokens().Verify([]byte(token), c.Now)
 	switch {
 	case err == nil && cl.Key != nil:
 		return web.NewProblem(http.StatusBadRequest, "unsupported_token_type", "this token can be revoked only through its API key; rotate or revoke the key")
@@ -96,7 +96,7 @@ func (s *Service) revokeAccess(c *edge.Call, token string) error {
 
 // revokeSession ends a session. Unless userID is empty, the session must belong to that user.
 func (s *Service) revokeSession(c *edge.Call, id, userID, kind string) error {
-	session, err := s.state.Session(id)
+	session, err := s.cfg.State.Session(id)
 	if err != nil {
 		return err
 	}
@@ -106,13 +106,13 @@ func (s *Service) revokeSession(c *edge.Call, id, userID, kind string) error {
 	if err := s.mayEnd(c, session); err != nil {
 		return err
 	}
-	user, err := s.state.User(session.UserID)
+	user, err := s.cfg.State.User(session.UserID)
 	if err != nil || user == nil {
 		return err
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	_, err = s.cluster.Propose(ctx, state.EndSession{
+	_, err = s.cfg.Cluster.Propose(ctx, state.EndSession{
 		SessionID: id, UserID: session.UserID, At: c.Now.UnixMilli(), Reason: EndRevoked,
 		Audit: replica.InOrder(
 			c.Event(eventTokenRevoked, user.PersonalOrg, replica.KindSession, id, "token_type", kind),
@@ -144,7 +144,7 @@ func (s *Service) mayEnd(c *edge.Call, session *state.Session) error {
 
 // revokeDeletedKey keeps a key that only a deletion has revoked from returning out of a backup. It leaves other revoked keys alone.
 func (s *Service) revokeDeletedKey(c *edge.Call, key *state.APIKey, hash [32]byte) error {
-	mayReturn, err := s.state.RevokedByDeletion(key)
+	mayReturn, err := s.cfg.State.RevokedByDeletion(key)
 	harmless := subtle.ConstantTimeCompare(hash[:], key.Hash) != 1 && key.PreviousUntil <= c.Now.UnixMilli()
 	if !mayReturn || harmless {
 		return err
@@ -152,7 +152,7 @@ func (s *Service) revokeDeletedKey(c *edge.Call, key *state.APIKey, hash [32]byt
 	ctx, cancel := c.Context()
 	defer cancel()
 	event := c.Event(eventTokenRevoked, key.OrganizationID, replica.KindKey, key.ID, "token_type", tokenKey)
-	_, err = s.cluster.Propose(ctx, state.RevokeDeletedKey{KeyID: key.ID, Audit: []state.AuditEvent{event}})
+	_, err = s.cfg.Cluster.Propose(ctx, state.RevokeDeletedKey{KeyID: key.ID, Audit: []state.AuditEvent{event}})
 	if replica.RefusedWith(err, state.CodeNotFound) {
 		return nil
 	}
@@ -163,14 +163,14 @@ func (s *Service) revokeDeletedKey(c *edge.Call, key *state.APIKey, hash [32]byt
 func (s *Service) revokeKey(c *edge.Call, hash [32]byte) error {
 	// A concurrent rotation may turn the current secret into the previous one, so retry once.
 	for attempt := 0; ; attempt++ {
-		key, err := s.state.KeyByHash(hash)
+		key, err := s.cfg.State.KeyByHash(hash)
 		if err != nil {
 			return err
 		}
 		if key == nil {
 			return nil
 		}
-		cause, err := replica.UndoableCause(s.state, key)
+		cause, err := replica.UndoableCause(s.cfg.State, key)
 		if err != nil {
 			return err
 		}
@@ -191,7 +191,7 @@ func (s *Service) revokeKey(c *edge.Call, hash [32]byte) error {
 			events = replica.InOrder(event, c.Event("api_key.revoked", key.OrganizationID, replica.KindKey, key.ID, "name", key.Name))
 		}
 		ctx, cancel := c.Context()
-		_, err = s.cluster.Propose(ctx, state.RevokeKeyBySecret{Hash: hash[:], At: c.Now.UnixMilli(), Previous: previous, Audit: events})
+		_, err = s.cfg.Cluster.Propose(ctx, state.RevokeKeyBySecret{Hash: hash[:], At: c.Now.UnixMilli(), Previous: previous, Audit: events})
 		cancel()
 		switch {
 		case replica.RefusedWith(err, state.CodeNotFound):
@@ -208,7 +208,7 @@ func (s *Service) mayRevoke(c *edge.Call, key *state.APIKey) error {
 	if c.Principal.Method == credential.MethodAnonymous || c.Principal.KeyID == key.ID {
 		return nil
 	}
-	_, err := s.organizations.Allow(c, organization.OpManageKeys, key.OrganizationID)
+	_, err := s.cfg.Organizations.Allow(c, organization.OpManageKeys, key.OrganizationID)
 	var refused *web.Problem
 	if errors.As(err, &refused) || err == nil && !c.Principal.Sees(key.Owner, key.Environment) {
 		return errNotOwner()

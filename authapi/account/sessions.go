@@ -64,7 +64,7 @@ func (s *Service) handleRefresh(c *edge.Call) error {
 	if req.RefreshToken == "" {
 		return web.Invalid("refresh_token", "is required")
 	}
-	keys, err := s.credentials.Secrets()
+	keys, err := s.cfg.Credentials.Secrets()
 	if err != nil {
 		return err
 	}
@@ -77,14 +77,14 @@ func (s *Service) handleRefresh(c *edge.Call) error {
 			return err
 		}
 	}
-	session, err := replica.Found(s.cluster, func() (*state.Session, error) { return s.state.Session(presented.SessionID()) })
+	session, err := replica.Found(s.cfg.Cluster, func() (*state.Session, error) { return s.cfg.State.Session(presented.SessionID()) })
 	if err != nil {
 		return err
 	}
 	if session == nil {
 		return errRefreshToken().Because(replica.WhyUnknown)
 	}
-	user, err := s.state.User(session.UserID)
+	user, err := s.cfg.State.User(session.UserID)
 	if err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func (s *Service) renew(c *edge.Call, keys *credential.Secrets, presented creden
 		cmd.OrganizationID = chosen
 		cmd.ChoiceAudit = []state.AuditEvent{replica.ByUser(user.ID, c.Event("session.switched", chosen, replica.KindSession, session.ID))}
 	}
-	res, err := s.cluster.Propose(ctx, cmd)
+	res, err := s.cfg.Cluster.Propose(ctx, cmd)
 	if replica.RefusedWith(err, state.CodeNotFound) {
 		if chosen == "" {
 			return nil, membershipEnded(user)
@@ -131,7 +131,7 @@ func (s *Service) renew(c *edge.Call, keys *credential.Secrets, presented creden
 		return nil, NotAMember()
 	}
 	if replica.RefusedWith(err, state.CodeSessionEnded) {
-		if session, err := s.state.Session(session.ID); err == nil && session != nil && session.EndedAt != 0 {
+		if session, err := s.cfg.State.Session(session.ID); err == nil && session != nil && session.EndedAt != 0 {
 			return nil, endedAnswer(session).Concerning(user.PersonalOrg, replica.KindSession, session.ID, replica.WhySessionEnded)
 		}
 		return nil, SessionEnded().Concerning(user.PersonalOrg, replica.KindSession, session.ID, replica.WhySessionEnded)
@@ -187,7 +187,7 @@ func (s *Service) endSession(c *edge.Call, sessionID, reason string) error {
 	if err != nil {
 		return err
 	}
-	_, err = s.cluster.Propose(ctx, state.EndSession{
+	_, err = s.cfg.Cluster.Propose(ctx, state.EndSession{
 		SessionID: sessionID, UserID: c.Principal.UserID, At: c.Now.UnixMilli(), Reason: reason,
 		Audit: events,
 	})
@@ -205,7 +205,7 @@ func (s *Service) handleLogoutAll(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	_, err = s.cluster.Propose(ctx, state.EndSessions{
+	_, err = s.cfg.Cluster.Propose(ctx, state.EndSessions{
 		UserID: c.Principal.UserID, At: c.Now.UnixMilli(), Reason: endLogoutAll,
 		Audit: events,
 	})
@@ -230,8 +230,8 @@ func (s *Service) handleListSessions(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	s.cluster.CatchUpToRead()
-	sessions, err := s.state.SessionsOf(c.Principal.UserID)
+	s.cfg.Cluster.CatchUpToRead()
+	sessions, err := s.cfg.State.SessionsOf(c.Principal.UserID)
 	if err != nil {
 		return err
 	}
@@ -263,7 +263,7 @@ func (s *Service) handleEndSession(c *edge.Call) error {
 	}
 	err := s.endSession(c, id, EndRevoked)
 	if replica.RefusedWith(err, state.CodeNotFound) {
-		if session, err := s.state.Session(id); err == nil && session != nil {
+		if session, err := s.cfg.State.Session(id); err == nil && session != nil {
 			return web.NotFound().Concerning("", replica.KindSession, id, replica.WhyForeign)
 		}
 	}
@@ -292,10 +292,10 @@ func (s *Service) handlePassword(c *edge.Call) error {
 		return err
 	}
 	// Another node may have changed the password an instant ago.
-	if err := s.cluster.CatchUpToWrite(); err != nil {
+	if err := s.cfg.Cluster.CatchUpToWrite(); err != nil {
 		return err
 	}
-	user, err := s.state.User(c.Principal.UserID)
+	user, err := s.cfg.State.User(c.Principal.UserID)
 	if err != nil {
 		return err
 	}
@@ -402,7 +402,7 @@ func (s *Service) handleMe(c *edge.Call) error {
 		me.Auth.EffectiveScopes = new(c.Credential.CountedScopes(c.Settings))
 	}
 	if p.Method == credential.MethodJWT {
-		user, err := s.state.User(p.UserID)
+		user, err := s.cfg.State.User(p.UserID)
 		if err != nil {
 			return err
 		}

@@ -74,7 +74,7 @@ func (s *Service) handleLogin(c *edge.Call) error {
 	}
 	// An account just created on another node must work here, and an unknown name must not take longer than a known one. So
 	// every sign-in catches up. It needs the leader in any case.
-	if err := s.cluster.CatchUpToWrite(); err != nil {
+	if err := s.cfg.Cluster.CatchUpToWrite(); err != nil {
 		return err
 	}
 	user, err := s.signInUser(name)
@@ -109,7 +109,7 @@ func (s *Service) handleLogin(c *edge.Call) error {
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	_, err = s.cluster.Propose(ctx, state.StartSession{Replaced: Replaced(c, user), FactorAt: user.FactorAt, ByPassword: &state.CreateSession{
+	_, err = s.cfg.Cluster.Propose(ctx, state.StartSession{Replaced: Replaced(c, user), FactorAt: user.FactorAt, ByPassword: &state.CreateSession{
 		Session: session, MaxSessions: s.cfg.Auth.MaxSessions, PasswordHash: hash,
 		Audit: Created(c, user, &session),
 	}})
@@ -190,7 +190,7 @@ func (s *Service) replaceOneTime(c *edge.Call, user *state.User, once oneTime, r
 	if once.isResetCode() {
 		stays, err = s.resetPassword(ctx, c, user, once, set)
 	} else {
-		_, err = s.cluster.Propose(ctx, set)
+		_, err = s.cfg.Cluster.Propose(ctx, set)
 	}
 	if replica.RefusedWith(err, state.CodeNotFound) || replica.RefusedWith(err, state.CodeConflict) {
 		// Used by another request, replaced, or the account is gone or disabled.
@@ -206,7 +206,7 @@ func (s *Service) replaceOneTime(c *edge.Call, user *state.User, once oneTime, r
 // renewHash replaces an outdated hash by compare-and-set, without ending sessions, and returns the account's hash afterwards.
 // If that fails, the sign-in continues with the old hash.
 func (s *Service) renewHash(c *edge.Call, user *state.User, hash, secret string, found password.Match) string {
-	if !s.passwords.Outdated(hash, found) {
+	if !s.cfg.Passwords.Outdated(hash, found) {
 		return hash
 	}
 	renewed, err := s.hash(c, secret)
@@ -215,9 +215,9 @@ func (s *Service) renewHash(c *edge.Call, user *state.User, hash, secret string,
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	if _, err := s.cluster.Propose(ctx, state.ReplacePassword{UserID: user.ID, OldHash: hash, NewHash: renewed}); err != nil {
+	if _, err := s.cfg.Cluster.Propose(ctx, state.ReplacePassword{UserID: user.ID, OldHash: hash, NewHash: renewed}); err != nil {
 		// The change may have been applied despite the error, or another sign-in may have renewed the hash first.
-		if now, err := s.state.User(user.ID); err == nil && now != nil && now.PasswordHash != hash {
+		if now, err := s.cfg.State.User(user.ID); err == nil && now != nil && now.PasswordHash != hash {
 			if now.PasswordHash == renewed {
 				return renewed
 			}
@@ -264,10 +264,10 @@ const reauthenticationAge = 10 * time.Minute
 // OwnAccount returns the account of the signed-in user. It catches up first, because another node may have just changed the
 // password.
 func (s *Service) OwnAccount(c *edge.Call) (*state.User, error) {
-	if err := s.cluster.CatchUpToWrite(); err != nil {
+	if err := s.cfg.Cluster.CatchUpToWrite(); err != nil {
 		return nil, err
 	}
-	user, err := s.state.User(c.Principal.UserID)
+	user, err := s.cfg.State.User(c.Principal.UserID)
 	if err != nil {
 		return nil, err
 	}
@@ -283,7 +283,7 @@ func (s *Service) OwnAccount(c *edge.Call) (*state.User, error) {
 func (s *Service) Reauthenticate(c *edge.Call, user *state.User, secret string) error {
 	hash, once := password.Of(user, c.Now)
 	if hash == "" || s.cfg.Auth.NoPasswords || once && secret == "" {
-		session, err := s.state.Session(c.Principal.SessionID)
+		session, err := s.cfg.State.Session(c.Principal.SessionID)
 		if err != nil {
 			return err
 		}
@@ -323,12 +323,12 @@ func (s *Service) confirm(c *edge.Call, guarded string, user *state.User, hash, 
 func (s *Service) hash(c *edge.Call, secret string) (string, error) {
 	ctx, cancel := c.Context()
 	defer cancel()
-	return s.passwords.Hash(ctx, secret)
+	return s.cfg.Passwords.Hash(ctx, secret)
 }
 
 // check compares a password with a hash. It has its own deadline, for the same reason as [Service.hash].
 func (s *Service) check(c *edge.Call, hash, secret string) (password.Match, error) {
 	ctx, cancel := c.Context()
 	defer cancel()
-	return s.passwords.Check(ctx, hash, secret)
+	return s.cfg.Passwords.Check(ctx, hash, secret)
 }

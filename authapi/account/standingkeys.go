@@ -22,11 +22,11 @@ const keysAtOnce = 40
 // writes the audit events and frees their places in the organization.
 func (s *Service) revokeKeys(ctx context.Context, p *PasswordChange) bool {
 	if err := s.revokeEachKey(ctx, p, func(k state.APIKey) bool { return k.RevokedAt != 0 }); err != nil {
-		s.log.Error("not all keys were revoked after a password change", "error", err, "user", p.User.ID)
+		s.cfg.Logger.Error("not all keys were revoked after a password change", "error", err, "user", p.User.ID)
 		return false
 	}
 	if err := s.revokeEachKey(ctx, p, func(state.APIKey) bool { return false }); err != nil {
-		s.log.Error("not all keys were marked as revoked after a password change", "error", err, "user", p.User.ID)
+		s.cfg.Logger.Error("not all keys were marked as revoked after a password change", "error", err, "user", p.User.ID)
 	}
 	return true
 }
@@ -77,7 +77,7 @@ func (s *Service) untilDone(ctx context.Context, c state.SecureAccount) error {
 // organizationsOf returns where a user may know the secrets of keys. In the managed organizations, the user has one of the roles, or any
 // role if roles is nil. The others include those that the user has left.
 func (s *Service) organizationsOf(userID string, roles []string) (managed, others []string, err error) {
-	memberships, err := s.state.MembershipsOf(userID)
+	memberships, err := s.cfg.State.MembershipsOf(userID)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -86,12 +86,12 @@ func (s *Service) organizationsOf(userID string, roles []string) (managed, other
 			managed = append(managed, m.OrganizationID)
 		}
 	}
-	shownIn, err := s.state.SecretsShownIn(userID)
+	shownIn, err := s.cfg.State.SecretsShownIn(userID)
 	if err != nil {
 		return nil, nil, err
 	}
 	for _, id := range shownIn {
-		org, err := s.state.Organization(id)
+		org, err := s.cfg.State.Organization(id)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -107,10 +107,10 @@ func (s *Service) organizationsOf(userID string, roles []string) (managed, other
 func (s *Service) searchKeys(organizations []string, match func(k *state.APIKey, maker string) bool,
 	visit func(keys []state.APIKey, read int) (goOn bool, err error),
 ) error {
-	states := organization.NewKeyStates(s.state, time.Time{}) // a lineage does not depend on the time
+	states := organization.NewKeyStates(s.cfg.State, time.Time{}) // a lineage does not depend on the time
 	for _, id := range organizations {
 		for after, more := "", true; more; {
-			page, err := s.state.Keys(id, after, organization.KeyPage)
+			page, err := s.cfg.State.Keys(id, after, organization.KeyPage)
 			if err != nil {
 				return err
 			}

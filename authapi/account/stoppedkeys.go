@@ -117,7 +117,7 @@ func (s *Service) eachKeyOf(userID string, now time.Time, maxRead int, selected 
 	}
 	var organizations []string
 	for _, id := range slices.Concat(current, former) {
-		org, err := s.state.Organization(id)
+		org, err := s.cfg.State.Organization(id)
 		if err != nil {
 			return false
 		}
@@ -125,7 +125,7 @@ func (s *Service) eachKeyOf(userID string, now time.Time, maxRead int, selected 
 			organizations = append(organizations, id)
 		}
 	}
-	states, scanned := organization.NewKeyStates(s.state, now), 0
+	states, scanned := organization.NewKeyStates(s.cfg.State, now), 0
 	concerned := func(k *state.APIKey, maker string) bool { return maker == userID || k.RotatedBy == userID }
 	err = s.searchKeys(organizations, concerned, func(keys []state.APIKey, read int) (bool, error) {
 		for _, k := range keys {

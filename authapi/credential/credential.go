@@ -57,7 +57,6 @@ type Store struct {
 	cfg    Config
 	state  replica.State
 	limits policy.Limits
-	sealer Sealer
 
 	tokens  *Tokens
 	issuers *issuer.Registry
@@ -75,7 +74,7 @@ func New(cfg Config) (*Store, error) {
 		return nil, fmt.Errorf("key prefix %q: %s", cfg.Auth.KeyPrefix, problem)
 	}
 	s := &Store{
-		cfg: cfg, state: cfg.State, limits: cfg.Limits, sealer: cfg.Sealer,
+		cfg: cfg, state: cfg.State, limits: cfg.Limits,
 		refresh: refreshKeyHolder{state: cfg.State, sealer: cfg.Sealer},
 	}
 	keyBytes, tokenBytes, _ := cfg.Auth.CacheShares()

@@ -46,7 +46,7 @@ func (c *Call) Note(kind replica.IncidentKind, what web.Concern, detail ...strin
 	if t := c.Principal.Foreign; t != nil {
 		actor = t.Issuer + " " + t.Subject
 	}
-	c.edge.incidents.Note(kind, what, c.Client.Addr, c.Settings.IPv6Prefix(), actor, c.Now, func(name string) state.AuditEvent {
+	c.edge.cfg.Incidents.Note(kind, what, c.Client.Addr, c.Settings.IPv6Prefix(), actor, c.Now, func(name string) state.AuditEvent {
 		e := c.Event(name, what.Organization, what.Kind, what.ID, detail...)
 		if what.Issuer != "" {
 			e.Detail = append(e.Detail, state.Pair{Name: "issuer", Value: what.Issuer})

@@ -38,7 +38,7 @@ func (c *Call) blameOrigins() {
 	if !c.described.Given {
 		host = c.HTTP.Request.Header.Host()
 	}
-	if c.to.inLayer(LayerDocuments) || !c.edge.browsers.Hides(c.to.pages, origin, host) {
+	if c.to.inLayer(LayerDocuments) || !c.edge.cfg.Browsers.Hides(c.to.pages, origin, host) {
 		return
 	}
 	const effect = " (does not list the request's Origin, so its page sees only a CORS error)"
@@ -55,7 +55,7 @@ const statusClosed = 444
 // NoteTooManyConnections remembers that a connection was closed, because its address has too many.
 func (e *Edge) NoteTooManyConnections(addr netip.Addr) {
 	e.refused.Add(&refusal.Note{
-		At: e.clock().UnixMilli(), Status: statusClosed, Address: addr, IPv6Prefix: e.Live().IPv6Prefix(),
+		At: e.cfg.Clock().UnixMilli(), Status: statusClosed, Address: addr, IPv6Prefix: e.Live().IPv6Prefix(),
 		Detail:  "the connection or HTTP/2 stream was closed, because the address has too many",
 		Setting: web.NewSetting("http.max_connections_per_address", e.cfg.HTTP.MaxConnsPerIP),
 	})

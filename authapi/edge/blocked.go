@@ -10,7 +10,7 @@ import (
 
 // blocked reports whether an operator has blocked a client's address. An unknown address is not blocked.
 func (e *Edge) blocked(addr netip.Addr, now time.Time) bool {
-	return e.state.Blocked(addr, now.UnixMilli()) && !addr.IsUnspecified()
+	return e.cfg.State.Blocked(addr, now.UnixMilli()) && !addr.IsUnspecified()
 }
 
 // blocked reports whether the check names a blocked client. c is the described call.

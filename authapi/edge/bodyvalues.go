@@ -75,7 +75,7 @@ func (o *details) InBody(path string, must bool) param.Value {
 	ahead := c.body.reading
 	if !ahead.Complete && ahead.Problem == nil {
 		c.routing.gateways[c.to.need.Route].proxy.ReadAhead(c, &ahead.room, must)
-		ahead.tookLong = ahead.Complete && len(ahead.Bytes) > 0 && c.edge.clock().Sub(c.Now) > staleAfter
+		ahead.tookLong = ahead.Complete && len(ahead.Bytes) > 0 && c.edge.cfg.Clock().Sub(c.Now) > staleAfter
 	}
 	switch {
 	case ahead.Problem != nil:

@@ -11,7 +11,7 @@ import (
 // Browser returns c as it concerns cookies and CSRF.
 func (c *Call) Browser() browser.Request {
 	return browser.Request{
-		Rules: c.edge.browsers, HTTP: c.HTTP, Header: c.Header, Now: c.Now,
+		Rules: c.edge.cfg.Browsers, HTTP: c.HTTP, Header: c.Header, Now: c.Now,
 		FromConsole: c.to.kind == KindConsole, ByCookie: c.sent.byCookie(),
 	}
 }
@@ -27,7 +27,7 @@ func (e *Edge) respondsToPreflight(a arrival, end *endpoint, gateway *route.Comp
 	case end == nil || end.Any != nil:
 		return false
 	}
-	return e.browsers.CORS(nil) != nil || publicDocument(end)
+	return e.cfg.Browsers.CORS(nil) != nil || publicDocument(end)
 }
 
 // publicDocument reports whether every web page may read an endpoint. end may be nil.
@@ -58,7 +58,7 @@ func (e *Edge) respondToPreflight(c *Call) error {
 	} else {
 		c.blameOrigins()
 	}
-	if cors := e.browsers.CORS(c.to.pages); cors != nil {
+	if cors := e.cfg.Browsers.CORS(c.to.pages); cors != nil {
 		cors.WritePreflight(&c.HTTP.Response.Header, c.Header.Get(header.Origin), c.Header.Values(header.AccessControlRequestHeaders))
 	}
 	return nil
@@ -68,11 +68,11 @@ func (e *Edge) respondToPreflight(c *Call) error {
 func (e *Edge) writeForBrowsers(c *Call) {
 	own := !c.response.proxied()
 	if own {
-		e.browsers.WriteSecurity(&c.HTTP.Response.Header, c.response.source == sourceConsole)
+		e.cfg.Browsers.WriteSecurity(&c.HTTP.Response.Header, c.response.source == sourceConsole)
 	}
 	hasRules := own || c.to.pages != nil
 	if hasRules && !c.to.inLayer(LayerDocuments) { // public documents are for every page
-		e.browsers.WriteCORS(&c.HTTP.Response.Header, c.to.pages, c.Header.Get(header.Origin))
+		e.cfg.Browsers.WriteCORS(&c.HTTP.Response.Header, c.to.pages, c.Header.Get(header.Origin))
 	}
 }
 

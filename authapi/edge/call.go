@@ -134,7 +134,7 @@ func (e *Edge) acquireCall() *Call {
 }
 
 func (e *Edge) prepare(c *Call) {
-	c.edge, c.Now = e, e.clock()
+	c.edge, c.Now = e, e.cfg.Clock()
 	c.use(e.routing.Load())
 	c.Principal = credential.Anonymous
 }

@@ -140,7 +140,7 @@ func (c *Call) likelyCredential() []byte {
 		return nil
 	}
 	own := func(value []byte) bool {
-		return len(value) >= credential.ImportedKeyMin && c.edge.credentials.MeantForSluice(value)
+		return len(value) >= credential.ImportedKeyMin && c.edge.cfg.Credentials.MeantForSluice(value)
 	}
 	basic, _ := basicOnly.Find(c.Header, nil, false, &c.buf.decoded) // a repeated header has no value
 	if own(basic.Value) {
@@ -175,4 +175,4 @@ func (c *Call) likelyCredential() []byte {
 func (e *Edge) CallerTable() *callers.Table { return e.callers }
 
 // Callers counts the customers who were admitted lately, and those of them whom this node refuses now.
-func (e *Edge) Callers() callers.Counts { return e.callers.Count(e.clock()) }
+func (e *Edge) Callers() callers.Counts { return e.callers.Count(e.cfg.Clock()) }

@@ -38,7 +38,7 @@ func (c *Call) expiredAsAgreed(admitted callers.Terms) bool {
 		return false
 	}
 	// A parent's expiry may have changed before the table knew the key. A key inherits terms only from a parent of the same customer.
-	key, err := c.edge.state.Key(c.checkResults.failedKeyID())
+	key, err := c.edge.cfg.State.Key(c.checkResults.failedKeyID())
 	if err != nil || key == nil {
 		return false
 	}
@@ -55,7 +55,7 @@ func (c *Call) spentAsAgreed(admitted callers.Terms, limit policy.Exhausted) boo
 
 // balanceRanOut reports whether a balance has had credits, and the last ones were not taken back.
 func (e *Edge) balanceRanOut(id quota.ID, lastAdmission int64) bool {
-	r, err := quota.Read[quota.Record](e.state, quota.RecordKey(id))
+	r, err := quota.Read[quota.Record](e.cfg.State, quota.RecordKey(id))
 	if err != nil || r.Balance == nil || r.Balance.Account.Granted == 0 {
 		return false
 	}
@@ -64,7 +64,7 @@ func (e *Edge) balanceRanOut(id quota.ID, lastAdmission int64) bool {
 		return false
 	}
 	// Each grant that a withdrawal has emptied gets a later entry.
-	entries, err := r.Balance.Entries(e.state, 0, balance.MaxGrants+1)
+	entries, err := r.Balance.Entries(e.cfg.State, 0, balance.MaxGrants+1)
 	for _, entry := range entries {
 		if entry.Kind != quota.EntryUsedUp {
 			return entry.Kind != quota.EntryWithdrawn || lastAdmission-entry.At > balanceWindow.Milliseconds()

@@ -35,7 +35,7 @@ func (c *Call) catchUp() error {
 	if c.wait.CaughtUp() {
 		return nil
 	}
-	err := c.edge.cluster.CatchUpFor(c.Settings.AddressKey(c.Client.Addr, new([16]byte)))
+	err := c.edge.cfg.Cluster.CatchUpFor(c.Settings.AddressKey(c.Client.Addr, new([16]byte)))
 	if errors.Is(err, state.ErrUnavailable) {
 		return waiting.ErrLeader
 	}
@@ -46,7 +46,7 @@ func (c *Call) catchUp() error {
 // limits for failures have no room for that, the credential stays unknown. It changes nothing in c.
 func (c *Call) LookUpAgain(q *Check, lookUp func() (*credential.Entry, error)) (*credential.Entry, error) {
 	if c.Credential == nil { // an operator asks
-		if err := c.edge.cluster.CatchUp(); err != nil {
+		if err := c.edge.cfg.Cluster.CatchUp(); err != nil {
 			return nil, err
 		}
 		return lookUp()

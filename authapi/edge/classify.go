@@ -71,7 +71,7 @@ func (c *Call) arrival() arrival { return arrival{c.HTTP, c.Header, &c.Client, c
 func (e *Edge) KindOf(ctx *fasthttp.RequestCtx) (kind Kind, pattern string) {
 	c := e.beginCall(ctx)
 	defer c.release()
-	c.Client = e.acceptor.Direct(ctx)
+	c.Client = e.cfg.Acceptor.Direct(ctx)
 	c.to = e.classify(c.arrival())
 	return c.to.kind, c.Pattern()
 }
@@ -131,7 +131,7 @@ func (e *Edge) locate(a arrival, to *destination) {
 	if rest, envoy := envoyRest(path); envoy { // the rest of the path belongs to the original request, and is checked with it
 		to.end = e.routes.Find(path[:len(path)-len(rest)], &to.params)
 	} else {
-		to.end, to.need = e.target(a, e.acceptor.ForwardedHost(a.http, a.header, a.client), &to.params)
+		to.end, to.need = e.target(a, e.cfg.Acceptor.ForwardedHost(a.http, a.header, a.client), &to.params)
 		to.problem = to.need.Bad
 	}
 	if to.end != nil {

@@ -42,7 +42,7 @@ func (c *Call) end(status int) {
 	c.describeUsage(&row)
 	switch {
 	case c.response.proxied(): // the status is the upstream's, which may have taken long
-		now = c.edge.clock()
+		now = c.edge.cfg.Clock()
 	case c.checkResults.limited(status):
 		row.Outcome = state.UsageRefused
 	case status >= http.StatusBadRequest:
@@ -103,6 +103,6 @@ func (c *Call) endCheck(service *Call, err error) {
 		status, c.record.entry.Code = p.Status, p.Code
 	}
 	c.end(status)
-	c.endRecord(status, c.edge.clock())
+	c.endRecord(status, c.edge.cfg.Clock())
 	service.record.checkStatus.Store(int32(status))
 }

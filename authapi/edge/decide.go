@@ -54,7 +54,7 @@ func (c *Call) decide() *policy.Decision {
 	if p := c.Principal; p.Method == credential.MethodAPIKey && p.TokenID == "" { // a client can renew a token
 		r.Expires = p.ExpiresAt
 	}
-	c.decision.Begin(c.edge.limits, c.Settings, &r)
+	c.decision.Begin(c.edge.cfg.Limits, c.Settings, &r)
 	return c.decision
 }
 
@@ -65,7 +65,7 @@ func (c *Call) take() error {
 		c.readClockAgain()
 		return policy.ErrMoved
 	}
-	return c.decision.Take(c.edge, c.edge.shadows)
+	return c.decision.Take(c.edge, c.edge.cfg.Shadows)
 }
 
 // takeDocument spends from the address's limit for documents or for the console's files, and from no other policy.

@@ -75,7 +75,7 @@ func (c *Call) BillAtOnce() { c.billsAtOnce = true }
 
 // callerLeft reports whether the caller has given up. It makes a system call only if the caller had a reason.
 func (c *Call) callerLeft() bool {
-	mayHaveLeft := c.edge.pulse.nearPause(uptime()) || c.edge.clock().Sub(c.began()) >= longCall
+	mayHaveLeft := c.edge.pulse.nearPause(uptime()) || c.edge.cfg.Clock().Sub(c.began()) >= longCall
 	return mayHaveLeft && c.clientGone()
 }
 
@@ -102,7 +102,7 @@ func (c *Call) deliver() {
 		return
 	}
 	c.delivery = deliveries.Get().(*delivery)
-	d.limits, d.ready = c.edge.limits, uptime()
+	d.limits, d.ready = c.edge.cfg.Limits, uptime()
 	switch {
 	case c.HTTP.Response.StatusCode() >= http.StatusInternalServerError, c.callerLeft():
 		d.finish(false)

@@ -93,7 +93,7 @@ func (e *Edge) ReadsHeader(name string) bool {
 // IdentityHeaderNames returns the names of the identity headers that a successful check sets.
 func (e *Edge) IdentityHeaderNames() []string {
 	names := slices.Clone(e.identity.All)
-	for _, name := range e.credentials.Issuers().Headers() {
+	for _, name := range e.cfg.Credentials.Issuers().Headers() {
 		if !slices.Contains(names, name.Text) {
 			names = append(names, name.Text)
 		}
@@ -112,7 +112,7 @@ func (e *Edge) CheckDescribed(d *Description) Answer {
 	if d.Source.IsValid() {
 		peer = net.TCPAddrFromAddrPort(netip.AddrPortFrom(d.Source, 0))
 	}
-	ctx.Init(&fasthttp.Request{}, peer, httpLogger{e.log})
+	ctx.Init(&fasthttp.Request{}, peer, httpLogger{e.cfg.Logger})
 	ctx.Response.Header.SetNoDefaultContentType(true)
 	h := &ctx.Request.Header
 	h.SetMethod(http.MethodGet)
@@ -146,7 +146,7 @@ func (e *Edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) (places
 	defer c.finish()
 	c.id.generate()
 	c.id.takeFromProxy([]byte(d.RequestID))
-	c.Client = e.acceptor.Client(ctx, c.Header)
+	c.Client = e.cfg.Acceptor.Client(ctx, c.Header)
 	c.described.asked = d
 	err := c.awaitStart(KindCheck)
 	if err == nil {

@@ -94,20 +94,10 @@ type Config struct {
 
 // Edge passes every request to a handler or a proxy. It is safe for concurrent use.
 type Edge struct {
-	pulse       pulse
-	cfg         Config
-	state       replica.State
-	cluster     *replica.Client
-	incidents   *replica.Incidents
-	limits      policy.Limits
-	shadows     *policy.Shadows
-	credentials *credential.Store
-	acceptor    *conn.Acceptor
-	browsers    *browser.Rules
-	clock       replica.Clock
-	log         *slog.Logger
-	conns       conn.Tracker
-	room        *waiting.Room
+	pulse pulse
+	cfg   Config
+	conns conn.Tracker
+	room  *waiting.Room
 
 	auth      authenticator
 	routing   atomic.Pointer[routing]
@@ -125,9 +115,7 @@ type Edge struct {
 // New returns the Edge for cfg. It starts no goroutines.
 func New(cfg Config) (*Edge, error) {
 	e := &Edge{
-		cfg: cfg, state: cfg.State, cluster: cfg.Cluster, incidents: cfg.Incidents,
-		limits: cfg.Limits, shadows: cfg.Shadows, credentials: cfg.Credentials, acceptor: cfg.Acceptor,
-		browsers: cfg.Browsers, clock: cfg.Clock, log: cfg.Logger,
+		cfg:      cfg,
 		requests: newTraffic(), refused: refusal.NewMemory(), records: requestlog.New(cfg.Clock()),
 	}
 	e.callers = new(callers.Table)
@@ -197,7 +185,7 @@ func (e *Edge) Use(set *policy.Set, proxies map[*route.CompiledRoute]Proxy) {
 		g.row.stats = e.requests.Route(c.Name, "ANY", groupGateway)
 	}
 	e.requests.KeepGateways(names)
-	e.acceptor.SetIPv6Prefix(set.IPv6Prefix())
+	e.cfg.Acceptor.SetIPv6Prefix(set.IPv6Prefix())
 	e.routing.Store(next)
 	e.cfg.Warnings.SettingsChanged()
 }

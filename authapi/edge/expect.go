@@ -58,7 +58,7 @@ func (c *waitingCall) Close() error {
 	call.Admission().Finish(policy.Ending{Kind: policy.Failed})
 	call.end(http.StatusBadRequest)
 	call.NoteClientGone()
-	call.endRecord(http.StatusBadRequest, call.edge.clock())
+	call.endRecord(http.StatusBadRequest, call.edge.cfg.Clock())
 	conn.NoteRecorded(call.HTTP.Conn()) // fasthttp goes on to report the missing body as a request that it could not read
 	return nil
 }

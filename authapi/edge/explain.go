@@ -54,9 +54,9 @@ func (e *Edge) CheckCredential(text string) (CredentialReport, error) {
 	if text == "" {
 		return CredentialReport{}, web.Invalid("credential", "is required: an API key or an access token")
 	}
-	e.cluster.CatchUpToRead()
+	e.cfg.Cluster.CatchUpToRead()
 	set := e.Live()
-	cred, err := e.credentials.Examine(set, []byte(text), policy.Asker{}, e.clock())
+	cred, err := e.cfg.Credentials.Examine(set, []byte(text), policy.Asker{}, e.cfg.Clock())
 	var bad *web.Problem
 	switch {
 	case errors.As(err, &bad) && bad.Status == http.StatusUnauthorized:
@@ -68,10 +68,11 @@ func (e *Edge) CheckCredential(text string) (CredentialReport, error) {
 	case cred.CheckHolder() != nil:
 		return CredentialReport{Reason: cred.CheckHolder().Detail}, nil
 	}
-	p, limit := cred.Principal, cred.Payer.Rule(e.clock())
+	p, limit := cred.Principal, cred.Payer.Rule(e.cfg.Clock())
 	report := CredentialReport{
 		Valid: true, Method: string(p.Method), User: p.UserID, Organization: p.OrganizationID, Role: cred.Role, KeyID: p.KeyID, TokenID: p.TokenID,
-		Scopes: slices.Clone(cred.CountedScopes(set)), ExpiresAt: web.TimeOrNull(p.ExpiresAt), Limit: limit.Limit, WindowSeconds: limit.Seconds(e.clock().Unix()),
+		Scopes: slices.Clone(cred.CountedScopes(set)), ExpiresAt: web.TimeOrNull(p.ExpiresAt),
+		Limit: limit.Limit, WindowSeconds: limit.Seconds(e.cfg.Clock().Unix()),
 		Owner: p.CountedOwner(), SelfService: p.SelfService, Networks: slices.Clone(cred.Networks()), Plan: cred.Payer.PlanName(),
 	}
 	if t := p.Foreign; t != nil {

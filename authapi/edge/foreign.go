@@ -20,7 +20,7 @@ func (a *authenticator) askIssuer(c *Call, raw []byte, hash [32]byte) (*credenti
 // withPlaceForTokens says where an opaque token belongs, if p refuses an unknown key that could be such a token. Otherwise it returns p.
 // The issuer is not asked, because it must never get a mistyped key.
 func (c *Call) withPlaceForTokens(p *web.Problem) *web.Problem {
-	about, store := p.Concern(), c.edge.credentials
+	about, store := p.Concern(), c.edge.cfg.Credentials
 	unknownKey := c.sent.asKey && about != nil && (about.Why == replica.WhyUnknown || about.Why == replica.WhyMalformed)
 	if !unknownKey || !store.Issuers().Introspects(c.sent.text) || store.MeantForSluice(c.sent.text) {
 		return p
@@ -40,7 +40,7 @@ func (c *Call) withPlaceForTokens(p *web.Problem) *web.Problem {
 // Asker returns whose allowance a question to an issuer concerns, if a service asks about its client's token. client is zero if the
 // service does not name it.
 func (c *Call) Asker(client netip.Addr) policy.Asker {
-	return policy.Asker{Addr: c.edge.acceptor.Untranslated(client)}
+	return policy.Asker{Addr: c.edge.cfg.Acceptor.Untranslated(client)}
 }
 
 // ignoresForeign reports whether a token of another issuer does not count as a credential of this request. The session cookie holds

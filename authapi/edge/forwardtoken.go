@@ -50,6 +50,6 @@ func (c *Call) holdsOwnSecret(line []byte) bool {
 	decoded, _ := base64.StdEncoding.AppendDecode(c.buf.scratch[:0], text) // other schemes yield bytes that match nothing
 	c.buf.scratch = decoded[:0]
 	name, password, _ := bytes.Cut(decoded, []byte(":"))
-	store := c.edge.credentials
+	store := c.edge.cfg.Credentials
 	return store.MeantForSluice(text) || store.MeantForSluice(name) || store.MeantForSluice(password)
 }

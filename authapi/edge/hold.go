@@ -34,7 +34,7 @@ func (q *Check) hold(c *Call, service *credential.Entry) *policy.Hold {
 		defer cancel()
 		change := quota.HoldChange{ID: id, Organization: organization, Open: h, TTL: q.HoldFor.Milliseconds()}
 		replica.NameHold(q.Claim, id)
-		result, err := c.edge.cluster.OpenHold(ctx, change, q.Claim)
+		result, err := c.edge.cfg.Cluster.OpenHold(ctx, change, q.Claim)
 		if replica.RefusedWith(err, string(quota.NoRoom)) { // a verdict, because an error would pass a service that fails open
 			return false, web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceeded",
 				"the organization has the maximum number of balances, entries and holds; a hold counts until an hour after its end")

@@ -18,7 +18,7 @@ func (e *Edge) Claims(key []byte) bool { return identity.Reserved(key) || e.isId
 
 // isIdentity reports whether a header, in any spelling, is one in which this node describes the caller.
 func (e *Edge) isIdentity(key []byte) bool {
-	for _, name := range e.credentials.Issuers().Headers() {
+	for _, name := range e.cfg.Credentials.Issuers().Headers() {
 		if web.SameName(key, name.Text) {
 			return true
 		}
@@ -37,7 +37,7 @@ func (c *Call) refuseForgedIdentity() *web.Problem {
 			return forgedIdentity(name)
 		}
 	}
-	for _, name := range c.edge.credentials.Issuers().Headers() {
+	for _, name := range c.edge.cfg.Credentials.Issuers().Headers() {
 		if identity.IsCustom(name.Text) && c.sentHeader(name.Text) {
 			return forgedIdentity(name.Text)
 		}
@@ -90,7 +90,7 @@ func (c *Call) setIdentity(h web.HeaderSetter) {
 	c.setHeader(h, names.Owner, p.CountedOwner())
 	c.setHeader(h, names.Metadata, c.Credential.ForwardedMetadata())
 	// Of the identity headers, a claim may fill only these five.
-	claims := c.edge.credentials.Issuers().Headers()
+	claims := c.edge.cfg.Credentials.Issuers().Headers()
 	c.setHeader(h, names.Environment, c.claimOr(claims, names.Environment, p.Environment))
 	c.setHeader(h, names.Plan, c.claimOr(claims, names.Plan, plan))
 	c.setHeader(h, names.Username, c.claimOr(claims, names.Username, person.Username))

@@ -44,20 +44,20 @@ func (e *Edge) checkSender(allowed *route.Networks, a arrival, relayed bool) *we
 
 // proxyMistake says why the address of a request is a proxy's, and what to do. It returns "" if the address is a client's.
 func (e *Edge) proxyMistake(a arrival, relayed bool) (mistake string) {
-	switch e.acceptor.HidingProxy(a.header, a.client, relayed) {
+	switch e.cfg.Acceptor.HidingProxy(a.header, a.client, relayed) {
 	case conn.NoProxy:
 	case conn.SilentProxy:
-		mistake = "is in trusted_proxies, but names no client: make it send the client's address in " + e.acceptor.ListHeader().String() +
+		mistake = "is in trusted_proxies, but names no client: make it send the client's address in " + e.cfg.Acceptor.ListHeader().String() +
 			", and make each proxy after it keep that header"
 	case conn.UntrustedProxy:
 		mistake = "sends a forwarding header, but is not a trusted proxy: if it is a proxy in front of Sluice, add it to trusted_proxies; " +
 			"if it is the outgoing proxy of an office, make it stop sending the header"
 	case conn.OfficeProxy:
-		mistake = "looks like the outgoing proxy of an office: make it stop sending " + e.acceptor.ListHeader().String() +
+		mistake = "looks like the outgoing proxy of an office: make it stop sending " + e.cfg.Acceptor.ListHeader().String() +
 			" and similar headers; do not trust it unless it is a proxy in front of Sluice"
 	case conn.TCPProxy:
 		mistake = "is in trusted_proxies, but names no client in a PROXY header: if it passes TCP on, let it send that protocol, and set " +
-			"http.proxy_protocol = true; if it writes " + e.acceptor.ListHeader().String() + " itself, write http.proxy_protocol = false"
+			"http.proxy_protocol = true; if it writes " + e.cfg.Acceptor.ListHeader().String() + " itself, write http.proxy_protocol = false"
 	}
 	return mistake
 }
@@ -65,7 +65,7 @@ func (e *Edge) proxyMistake(a arrival, relayed bool) (mistake string) {
 // checkUse is [credential.Entry.CheckUse] for the sender of a request. A key's networks admit no proxy's own address either.
 // But backends call with their keys from the networks in which the proxies are, so a sender that shows no sign of a proxy passes.
 func (c *Call) checkUse(cred *credential.Entry) *web.Problem {
-	if cred.Networks() != nil && !c.edge.acceptor.ShowsNoProxy(c.Header, &c.Client) {
+	if cred.Networks() != nil && !c.edge.cfg.Acceptor.ShowsNoProxy(c.Header, &c.Client) {
 		mistake := c.edge.proxyMistake(c.arrival(), c.described.asked != nil)
 		if mistake != "" {
 			return c.errKeyAtProxy(cred, c.Client.Addr, mistake)
@@ -76,7 +76,7 @@ func (c *Call) checkUse(cred *credential.Entry) *web.Problem {
 
 // checkStatedUse is checkUse for the client of a check.
 func (c *Call) checkStatedUse(q *Check) *web.Problem {
-	client := c.edge.acceptor.Untranslated(q.Client)
+	client := c.edge.cfg.Acceptor.Untranslated(q.Client)
 	if q.Credential.Networks() != nil {
 		mistake := c.edge.statedMistake(client, q.ClientIsProxy)
 		if mistake != "" {
@@ -98,7 +98,7 @@ func (e *Edge) statedMistake(client netip.Addr, isProxy bool) string {
 	case isProxy && client.IsValid():
 		return "is a proxy: if it stands before the application, make the application trust it, and make it name its client; " +
 			"if it is the outgoing proxy of the client's network, make it stop sending forwarding headers"
-	case e.acceptor.ListsProxy(client) && !client.IsLoopback():
+	case e.cfg.Acceptor.ListsProxy(client) && !client.IsLoopback():
 		return "is in trusted_proxies, so it is not a client: use the address of that proxy's client"
 	}
 	return ""
@@ -127,5 +127,5 @@ func (c *Call) CheckNetworks(q *Check) *web.Problem {
 	if q.ClientIsProxy && q.Client.IsValid() {
 		return errNetwork("the route has allowed_networks, and "+q.Client.String()+" "+c.edge.statedMistake(q.Client, true), q.Need.Access.Networks)
 	}
-	return c.edge.checkStated(q.Need.Access.Networks, c.edge.acceptor.Untranslated(q.Client))
+	return c.edge.checkStated(q.Need.Access.Networks, c.edge.cfg.Acceptor.Untranslated(q.Client))
 }

@@ -58,7 +58,7 @@ func (q *Check) Now(service *Call) time.Time {
 
 // Detached returns a call without a request. It serves only for dry runs of OnBehalf.
 func (e *Edge) Detached() *Call {
-	return &Call{edge: e, Settings: e.Live(), Now: e.clock(), attempt: attempt{Principal: credential.Anonymous}}
+	return &Call{edge: e, Settings: e.Live(), Now: e.cfg.Clock(), attempt: attempt{Principal: credential.Anonymous}}
 }
 
 // described returns the call of the request that q describes. The caller must release it.
@@ -66,7 +66,7 @@ func (q *Check) described(service *Call) *Call {
 	c := service.edge.acquireCall()
 	c.HTTP, c.Header = service.HTTP, service.Header
 	c.Settings, c.to.route, c.id, c.wait = q.Settings, service.to.route, service.id, q.wait
-	c.Client.Addr = cmp.Or(c.edge.acceptor.Untranslated(q.Client), service.Client.Addr)
+	c.Client.Addr = cmp.Or(c.edge.cfg.Acceptor.Untranslated(q.Client), service.Client.Addr)
 	c.to.kind, c.to.need, c.to.target = kindOnBehalf, q.Need, q.Need.Counted
 	c.checkResults.fingerprint = fingerprintOf(&q.Hash)
 	c.statedCost = statedCost{tag: q.Tag, claimedAddr: q.Client.IsValid() && !q.Trusted, undelivered: service.Undelivered()}

@@ -20,7 +20,7 @@ func (o *details) Site() []byte { return o.described.site }
 func (o *details) Has(name string) bool {
 	isClaim := func(claim issuer.HeaderName) bool { return web.SameName(claim.Bytes, name) }
 	return web.SameName(headerRealIP, name) || o.edge.identity.Has([]byte(name)) ||
-		slices.ContainsFunc(o.edge.credentials.Issuers().Headers(), isClaim)
+		slices.ContainsFunc(o.edge.cfg.Credentials.Issuers().Headers(), isClaim)
 }
 
 // Append implements [route.OwnHeaders].

@@ -171,14 +171,14 @@ func (p *Pass) credentialHolds(now time.Time, epoch uint64) bool {
 func (e *Edge) currentCredential(c *Call, p *Pass, secret []byte) (*credential.Entry, error) {
 	hash := sha256.Sum256(secret)
 	if p.token.Expired(c.Now) {
-		return e.credentials.LookupBearer(c.Settings, p.token, c.Now)
+		return e.cfg.Credentials.LookupBearer(c.Settings, p.token, c.Now)
 	}
-	if cred := e.credentials.Remembered(&c.buf.key, &hash, c.Settings, c.Now); cred != nil {
+	if cred := e.cfg.Credentials.Remembered(&c.buf.key, &hash, c.Settings, c.Now); cred != nil {
 		return cred, nil
 	}
-	cred, err := e.credentials.Lookup(c.Settings, secret, hash, c.sent.keyOnly(), c.Now)
+	cred, err := e.cfg.Credentials.Lookup(c.Settings, secret, hash, c.sent.keyOnly(), c.Now)
 	if errors.Is(err, issuer.ErrMustAsk) {
-		return e.credentials.Renew(c.Settings, p.foreign, secret, hash, c.Now)
+		return e.cfg.Credentials.Renew(c.Settings, p.foreign, secret, hash, c.Now)
 	}
 	return cred, err
 }

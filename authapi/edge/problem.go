@@ -32,7 +32,7 @@ func (c *Call) fail(err error) {
 	err = c.changes.Outcome(err)
 	p, listed := web.ProblemOf(err)
 	if !listed {
-		c.edge.log.Error("request failed", "error", err, "route", c.Pattern(), c.LogIDs())
+		c.edge.cfg.Logger.Error("request failed", "error", err, "route", c.Pattern(), c.LogIDs())
 	}
 	if c.record.open == nil { // otherwise the gateway still reads a late response for its cost
 		c.Admission().Finish(c.endingOf(p))
@@ -45,7 +45,7 @@ func (c *Call) fail(err error) {
 	}
 	// Only at routes, because the limit headers must not show the guards of sign-ins.
 	if p.Status == http.StatusTooManyRequests && c.to.target != nil {
-		c.SetRetryAt(c.edge.clock().Unix() + p.RetryAfter)
+		c.SetRetryAt(c.edge.cfg.Clock().Unix() + p.RetryAfter)
 	}
 	traceProblem(c.traced, p)
 	if c.speaksOAuth() {

@@ -47,7 +47,7 @@ func (e *Edge) gateway(c *Call) error {
 	e.noteMisdirected(c, r)
 	row := meter.Request{Outcome: state.UsageAdmitted}
 	c.describeUsage(&row)
-	c.Admission().AwaitUpstream(e.cfg.Meter, &row, r.Tagger != nil, e.clock)
+	c.Admission().AwaitUpstream(e.cfg.Meter, &row, r.Tagger != nil, e.cfg.Clock)
 	if c.body.state == bodyAnnounced {
 		return errAdmitted
 	}
@@ -94,5 +94,5 @@ func (e *Edge) Introduce(c *Call, h web.HeaderSetter) {
 		c.setAuthorization(h)
 	}
 	h.SetCanonical(web.HeaderRequestID, c.id.bytes())
-	e.acceptor.SetForwarded(h, c.HTTP, c.Header, &c.Client, c.buf.scratch[:0])
+	e.cfg.Acceptor.SetForwarded(h, c.HTTP, c.Header, &c.Client, c.buf.scratch[:0])
 }

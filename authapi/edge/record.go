@@ -185,7 +185,7 @@ func (c *Call) RecordSettlement(held *meter.Held, cost int64) {
 	} else {
 		entry.UserID = held.Subject
 	}
-	if c.edge.credentials.Issuers().Has(held.Organization) { // see whoIs
+	if c.edge.cfg.Credentials.Issuers().Has(held.Organization) { // see whoIs
 		entry.Issuer = held.Organization
 	}
 	for _, stored := range held.Policies {
@@ -248,7 +248,7 @@ func (r *OpenRecord) addIfLast() {
 	if r.running.Add(-1) > 0 {
 		return
 	}
-	r.entry.Ended, r.entry.Bytes = r.edge.clock(), r.transfer.Bytes
+	r.entry.Ended, r.entry.Bytes = r.edge.cfg.Clock(), r.transfer.Bytes
 	switch {
 	case r.transfer.Cut != nil:
 		r.noteCut(r.transfer.Cut)

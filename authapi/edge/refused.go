@@ -35,7 +35,7 @@ func (e *Edge) remember(c *Call, p *web.Problem) {
 		}
 		// A service's own address says nothing about the client that it describes.
 		if c.to.kind != kindOnBehalf && c.decision.RefusedByAddress() {
-			e.acceptor.NoteLimited(c.Header, &c.Client)
+			e.cfg.Acceptor.NoteLimited(c.Header, &c.Client)
 		}
 	}
 	if g := c.checkResults.guarded; g != nil {

@@ -60,7 +60,7 @@ func (e *Edge) Replay(r *requestlog.Record) *Replayed {
 	}
 	c.gatherCaller(cred, cost)
 	out.Buckets, out.Denial = c.decision.Buckets(), c.checkResults.denial
-	stale := !e.auth.serveStale && !e.cluster.Fresh()
+	stale := !e.auth.serveStale && !e.cfg.Cluster.Fresh()
 	if stale || errors.Is(c.decision.DryRun(), state.ErrUnavailable) {
 		out.Rejection = state.ErrUnavailable
 	}
@@ -82,9 +82,9 @@ func (e *Edge) replayedCredential(c *Call, r *requestlog.Record) (cred *credenti
 	case client.IsValid() && e.blocked(client, c.Now):
 		return nil, errBlocked()
 	case r.KeyID != "":
-		cred, err = e.credentials.AssumeKey(c.Settings, r.KeyID, r.Terms.Flags&requestlog.ReplacedSecret != 0, c.Now)
+		cred, err = e.cfg.Credentials.AssumeKey(c.Settings, r.KeyID, r.Terms.Flags&requestlog.ReplacedSecret != 0, c.Now)
 	default:
-		cred, err = e.credentials.AssumeUser(c.Settings, r.UserID, r.OrganizationID)
+		cred, err = e.cfg.Credentials.AssumeUser(c.Settings, r.UserID, r.OrganizationID)
 	}
 	if err != nil {
 		return nil, err

@@ -35,7 +35,7 @@ type CacheCount struct {
 // CredentialCache returns the figures of the credential cache. Invalid credentials count as misses.
 func (e *Edge) CredentialCache() CacheCount {
 	var n CacheCount
-	size := e.credentials.CacheSize()
+	size := e.cfg.Credentials.CacheSize()
 	n.Entries, n.Room, n.Bytes = size.Entries, size.Room, size.Bytes
 	n.Hits, n.Misses = e.requests.Looks()
 	return n

@@ -60,7 +60,7 @@ func handleResource(c *Call) error {
 	switch {
 	case len(doc.Servers) > 0:
 	case e.cfg.HTTP.PublicURL != "" && slices.ContainsFunc(rules, (*route.Rule).AdmitsOwn):
-		doc.Servers = []string{e.credentials.Tokens().Issuer()}
+		doc.Servers = []string{e.cfg.Credentials.Tokens().Issuer()}
 	default:
 		return web.NewProblem(http.StatusNotFound, state.CodeNotFound, "there is no authorization server to name for this path; set auth.issuers or public_url")
 	}
@@ -182,7 +182,7 @@ func (e *Edge) calledOrigin(c *Call, d *forwardedRequest) (scheme, host string) 
 		return ownScheme, ownHost
 	}
 	if scheme = strings.ToLower(string(d.Scheme)); scheme != "http" && scheme != "https" {
-		scheme = cmp.Or(string(e.acceptor.ForwardedScheme(c.HTTP, c.Header, &c.Client)), usualScheme, "http")
+		scheme = cmp.Or(string(e.cfg.Acceptor.ForwardedScheme(c.HTTP, c.Header, &c.Client)), usualScheme, "http")
 	}
 	if scheme == "https" {
 		return scheme, strings.TrimSuffix(host, ":443")

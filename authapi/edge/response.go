@@ -58,7 +58,7 @@ func (c *Call) writeLimitHeaders() {
 	mayRetry := c.response.retryAt != 0 || h.StatusCode() == http.StatusRequestEntityTooLarge
 	if mayRetry && c.decision.Len() > 0 {
 		var digits [20]byte
-		next := max(c.decision.NextAdmission(c.edge.clock().Unix()), c.response.retryAt)
+		next := max(c.decision.NextAdmission(c.edge.cfg.Clock().Unix()), c.response.retryAt)
 		h.SetCanonical(web.HeaderReset, strconv.AppendInt(digits[:0], next, 10))
 	}
 }

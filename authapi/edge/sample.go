@@ -131,7 +131,7 @@ func (s *Sampler) begin(r *SampleRequest) *Call {
 	s.ctx.Response.Reset()
 	e.prepare(c)
 	c.receive(&s.ctx)
-	c.Client = e.acceptor.Direct(&s.ctx)
+	c.Client = e.cfg.Acceptor.Direct(&s.ctx)
 	if repeated {
 		c.to, c.described = s.to, s.described
 		return c
@@ -150,7 +150,7 @@ func (s *Sampler) begin(r *SampleRequest) *Call {
 
 func (s *Sampler) write() {
 	m := &s.sent
-	s.ctx.Init(new(fasthttp.Request), net.TCPAddrFromAddrPort(netip.AddrPortFrom(m.Client, 0)), httpLogger{s.edge.log})
+	s.ctx.Init(new(fasthttp.Request), net.TCPAddrFromAddrPort(netip.AddrPortFrom(m.Client, 0)), httpLogger{s.edge.cfg.Logger})
 	h := &s.ctx.Request.Header
 	h.SetMethod(m.Method)
 	h.SetHost(m.Host)
@@ -158,7 +158,7 @@ func (s *Sampler) write() {
 	if m.Header.Name != "" {
 		h.Set(m.Header.Name, m.Header.Value)
 	}
-	if name := s.edge.browsers.AccessCookieName(); name != "" && m.Cookie != "" {
+	if name := s.edge.cfg.Browsers.AccessCookieName(); name != "" && m.Cookie != "" {
 		h.Set(fasthttp.HeaderCookie, name+"="+m.Cookie)
 	}
 }

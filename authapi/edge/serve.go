@@ -57,11 +57,11 @@ func (e *Edge) handle(ctx *fasthttp.RequestCtx) {
 func (e *Edge) serve(c *Call) error {
 	c.id.generate() // first, so that even a panic has one
 	// The address comes before all else. Blocks and limits apply to it, and only a trusted proxy's headers may be believed.
-	c.Client = e.acceptor.Client(c.HTTP, c.Header)
+	c.Client = e.cfg.Acceptor.Client(c.HTTP, c.Header)
 	if c.Client.Trusted {
 		c.id.takeFromProxy(c.Header.Get(header.XRequestID))
 	} else {
-		e.acceptor.NoteUntrusted(c.HTTP, c.Header)
+		e.cfg.Acceptor.NoteUntrusted(c.HTTP, c.Header)
 	}
 	e.beginSpan(c)
 	// A node that has not started may lack the newest settings and revocations. So the wait comes before any route is chosen.
@@ -80,7 +80,7 @@ func (e *Edge) serve(c *Call) error {
 func (e *Edge) dispatch(c *Call) error {
 	c.to = e.classify(c.arrival())
 	if !c.Client.Trusted && !c.to.isProbe() {
-		e.acceptor.WatchPeer(c.Header, &c.Client, c.Now)
+		e.cfg.Acceptor.WatchPeer(c.Header, &c.Client, c.Now)
 	}
 	switch to := &c.to; to.kind {
 	// These are always refused.
@@ -137,7 +137,7 @@ func (e *Edge) serveAPI(c *Call) error {
 		return err
 	}
 	if r.Creates {
-		if err := c.Credential.Payer.SpendCreating(e.limits, c.Now); err != nil {
+		if err := c.Credential.Payer.SpendCreating(e.cfg.Limits, c.Now); err != nil {
 			return err
 		}
 	}
@@ -153,7 +153,7 @@ var errPanic = errors.New("handler panicked")
 // finish ends a call: it turns a panic into a 500, sets what every response carries and releases the call for reuse.
 func (c *Call) finish() {
 	if r := recover(); r != nil {
-		c.edge.log.Error("handler panicked", "panic", fmt.Sprint(r), "route", c.Pattern(), "stack", string(debug.Stack()), c.LogIDs())
+		c.edge.cfg.Logger.Error("handler panicked", "panic", fmt.Sprint(r), "route", c.Pattern(), "stack", string(debug.Stack()), c.LogIDs())
 		c.body.resume()
 		c.fail(errPanic)
 	}
@@ -170,7 +170,7 @@ func (c *Call) finish() {
 	c.edge.writeForBrowsers(c)
 	c.response.closeAfter = c.response.closeAfter || c.edge.releases(c)
 	c.response.endConnection(c.HTTP, c.body.state == bodyBroken, c.to.maxBody())
-	now := c.edge.clock()
+	now := c.edge.cfg.Clock()
 	c.edge.count(c, now)
 	if response := &c.HTTP.Response; !response.IsBodyStream() && !c.HTTP.IsHead() && c.described.asked == nil {
 		c.record.entry.Bytes = int64(len(response.Body()))

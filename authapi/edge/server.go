@@ -26,7 +26,7 @@ func (e *Edge) NewServer() *fasthttp.Server {
 	server.MaxRequestBodySize, server.StreamRequestBody = web.MaxBody, true
 	server.Concurrency = 3 * e.cfg.HTTP.MaxConns // never reached: the acceptor limits connections, and the streams that outlive theirs
 	streams := &http2.Server{
-		Handle: e.handle, HandleBroken: e.handleBroken, Acceptor: e.acceptor, Tracker: &e.conns, HTTP: e.cfg.HTTP, Log: e.log, ConnLog: server.Logger,
+		Handle: e.handle, HandleBroken: e.handleBroken, Acceptor: e.cfg.Acceptor, Tracker: &e.conns, HTTP: e.cfg.HTTP, Log: e.cfg.Logger, ConnLog: server.Logger,
 	}
 	server.NextProto(http2.Protocol, streams.Serve) // only if the listener's TLS offers it
 	return server
@@ -39,7 +39,7 @@ func (e *Edge) NewOpenServer(handle Handler, maxBytes int, tooLarge string) *fas
 		c := e.beginCall(ctx)
 		defer c.finish()
 		c.id.generate()
-		c.Client = e.acceptor.Direct(ctx)
+		c.Client = e.cfg.Acceptor.Direct(ctx)
 		if err := handle(c); err != nil {
 			c.fail(err)
 		}
@@ -63,7 +63,7 @@ func (e *Edge) NewOpenServer(handle Handler, maxBytes int, tooLarge string) *fas
 
 // CheckInside is [conn.Acceptor.CheckInside] for a call at a server from [Edge.NewOpenServer].
 func (c *Call) CheckInside(cure string) *web.Problem {
-	return c.edge.acceptor.CheckInside(c.HTTP.RemoteAddr(), cure)
+	return c.edge.cfg.Acceptor.CheckInside(c.HTTP.RemoteAddr(), cure)
 }
 
 // ifUsed returns an ErrorHandler that closes a connection without a response if no request has begun on it. A client that connected
@@ -109,7 +109,7 @@ func (e *Edge) baseServer() *fasthttp.Server {
 		LazyRequestTime:              true,
 		CloseOnShutdown:              true,
 		ConnState:                    e.conns.NoteState,
-		Logger:                       httpLogger{e.log},
+		Logger:                       httpLogger{e.cfg.Logger},
 	}
 }
 
@@ -121,7 +121,7 @@ func (e *Edge) handleBroken(ctx *fasthttp.RequestCtx, err error) {
 	c.response.closeAfter = true // as fasthttp does
 	c.record.unreadable = true
 	c.id.generate()
-	c.Client = e.acceptor.Direct(ctx)
+	c.Client = e.cfg.Acceptor.Direct(ctx)
 	c.decide().GatherUnreadable()
 	c.decision.Peek()
 	c.fail(e.brokenProblem(err))

@@ -56,7 +56,7 @@ func (a *authenticator) admitSignOut(c *Call, sessionID string) error {
 			return err
 		}
 	}
-	session, err := replica.Found(a.cluster, func() (*state.Session, error) { return c.edge.state.Session(sessionID) })
+	session, err := replica.Found(a.cluster, func() (*state.Session, error) { return c.edge.cfg.State.Session(sessionID) })
 	if err != nil || session == nil || session.EndedAt != 0 {
 		return err
 	}

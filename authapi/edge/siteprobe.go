@@ -21,10 +21,10 @@ func (c *Call) recordForProbe() {
 	}
 	record := func() requestlog.ProbeRecord {
 		forwardAuth := c.described.asked != nil || isForwardAuth(own)
-		r := requestlog.NewProbeRecord(c.record.entry, forwardAuth, c.edge.acceptor.UntrustedProxy(c.HTTP, c.Header, &c.Client))
+		r := requestlog.NewProbeRecord(c.record.entry, forwardAuth, c.edge.cfg.Acceptor.UntrustedProxy(c.HTTP, c.Header, &c.Client))
 		r.Client = c.Client.Addr.String()
 		if c.Client.Trusted {
-			r.TrustedProxy = c.edge.acceptor.Direct(c.HTTP).Addr.String()
+			r.TrustedProxy = c.edge.cfg.Acceptor.Direct(c.HTTP).Addr.String()
 		}
 		if forwardAuth && !c.described.Given {
 			r.Path = "" // the entry has the path of the check itself

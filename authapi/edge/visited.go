@@ -21,7 +21,7 @@ func (c *Call) WantsHTML() bool {
 func (c *Call) ClientHost() string { return string(c.forwardedHost()) }
 
 func (c *Call) forwardedHost() []byte {
-	return c.edge.acceptor.ForwardedHost(c.HTTP, c.Header, &c.Client)
+	return c.edge.cfg.Acceptor.ForwardedHost(c.HTTP, c.Header, &c.Client)
 }
 
 const htmlHead = `<!doctype html>

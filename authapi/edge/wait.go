@@ -64,7 +64,7 @@ func (c *Call) newWaitAs(kind Kind) *waiting.Request {
 		bound = waiting.Longest
 	}
 	client := c.Settings.AddressKey(c.Client.Addr, new([16]byte))
-	return waiting.NewRequest(bound, c.edge.clock().Sub(c.began()), string(client), c.clientGone)
+	return waiting.NewRequest(bound, c.edge.cfg.Clock().Sub(c.began()), string(client), c.clientGone)
 }
 
 // awaitFor is await for a check of the service that has made the call c. Checks may overlap, so each has its own wait. The result
@@ -77,13 +77,13 @@ func (c *Call) awaitFor(q *Check, failure error) error {
 		q.wait = c.newWait()
 	}
 	err := c.edge.room.Wait(q.wait, failure)
-	q.waitEnded = c.edge.clock()
+	q.waitEnded = c.edge.cfg.Clock()
 	return cmp.Or(err, policy.ErrMoved)
 }
 
 // readClockAgain follows a wait, during which a token may have expired, or a window ended.
 func (c *Call) readClockAgain() {
-	now := c.edge.clock()
+	now := c.edge.cfg.Clock()
 	c.delay += now.Sub(c.Now)
 	c.Now = now
 }
@@ -106,7 +106,7 @@ func (c *Call) clientGone() bool {
 
 // checkClient returns an error if the client has left while the limiter made its request wait. Such a request is refunded.
 func (c *Call) checkClient() error {
-	mayHaveLeft := c.decision.Waited() && c.edge.clock().Sub(c.began()) >= longDraw
+	mayHaveLeft := c.decision.Waited() && c.edge.cfg.Clock().Sub(c.began()) >= longDraw
 	if mayHaveLeft && c.clientGone() {
 		c.NoteClientGone()
 		return waiting.ErrClientGone
@@ -123,7 +123,7 @@ func (c *Call) Retry(attempt func() error) error {
 // Retry is [Call.Retry] for a call over gRPC that came at the time began. done is closed when the client leaves, and may be nil.
 func (e *Edge) Retry(began time.Time, done <-chan struct{}, attempt func() error) error {
 	return e.retry(attempt, func() *waiting.Request {
-		return waiting.NewRequest(waiting.Brief, e.clock().Sub(began), "", func() bool { return isClosed(done) })
+		return waiting.NewRequest(waiting.Brief, e.cfg.Clock().Sub(began), "", func() bool { return isClosed(done) })
 	})
 }
 

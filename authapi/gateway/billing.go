@@ -320,7 +320,7 @@ func (b *billing) finish(complete bool) {
 	b.x.gateway.noteUnpriced(b.admission.Finish(e))
 	if _, first := b.x.gateway.billings.LoadAndDelete(b); first && b.requestID != "" {
 		r, miss := b.x.route, policy.MissedTag(b.admission)
-		r.defaults.note(b, miss, r.gateway.clock())
+		r.defaults.note(b, miss, r.gateway.cfg.Clock())
 		if price.BelowZero(b.read) {
 			r.gateway.cfg.Warnings.Report(warning.NegativeCost, r.Name, func() []any { return []any{"route", r.Name, "request_id", b.requestID} })
 		}

@@ -146,7 +146,7 @@ func (d *defaultCosts) count(route string, now time.Time) DefaultCostCount {
 // DefaultCosts returns the counts of the routes that have any. Several routes can have the same name.
 func (g *Gateway) DefaultCosts() (counts []DefaultCostCount) {
 	for _, r := range *g.proxies.Load() {
-		if n := r.defaults.count(r.Name, g.clock()); n.Requests > 0 {
+		if n := r.defaults.count(r.Name, g.cfg.Clock()); n.Requests > 0 {
 			counts = append(counts, n)
 		}
 	}

@@ -189,7 +189,7 @@ func (d *downloadReader) readWhole() ([]byte, error) {
 func (x *exchange) broke(err error) error {
 	if x.outcomeOf(err) != outcomeAbandoned {
 		x.up.counts[outcomeBroken].Add(1)
-		x.gateway.log.Warn("answer broken off", "route", x.route.Name, "upstream", x.up.URL, "error", err)
+		x.gateway.cfg.Logger.Warn("answer broken off", "route", x.route.Name, "upstream", x.up.URL, "error", err)
 	}
 	return err
 }

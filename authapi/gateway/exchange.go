@@ -227,7 +227,7 @@ func (x *exchange) send(c *edge.Call, out *outgoing) error {
 	var tried uint64
 	var last error
 	for attempt := 0; ; attempt++ {
-		began := x.gateway.clock()
+		began := x.gateway.cfg.Clock()
 		u, index, full := x.choose(c, began, tried)
 		if u == nil {
 			switch {
@@ -249,13 +249,13 @@ func (x *exchange) send(c *edge.Call, out *outgoing) error {
 			x.askForUsage(c, out) // only now, so that max_requests bounds the bodies that are read ahead
 		}
 		err := x.try(out, u)
-		now := x.gateway.clock()
+		now := x.gateway.cfg.Clock()
 		what := x.outcomeOf(err)
 		if what != outcomeAbandoned && !x.stale {
 			u.streak.note(out.response.status, err, now)
 		}
 		if p.note(c, u, what, x.stale, x.sent, now) {
-			x.gateway.log.Warn("upstream ejected", "route", x.route.Name, "upstream", u.URL, "error", err)
+			x.gateway.cfg.Logger.Warn("upstream ejected", "route", x.route.Name, "upstream", u.URL, "error", err)
 		}
 		if err == nil {
 			if x.body != nil {
@@ -372,7 +372,7 @@ func (x *exchange) connect(out *outgoing, u *upstream, reuse bool) (*upstreamCon
 	if cause := x.cancelled(); cause != nil {
 		return nil, cause
 	}
-	now := x.gateway.clock()
+	now := x.gateway.cfg.Clock()
 	for reuse {
 		c := u.conns.take()
 		if c == nil {

@@ -89,11 +89,7 @@ type Config struct {
 
 // Gateway holds the connections to upstreams and the open streams of all routes. It is safe for concurrent use.
 type Gateway struct {
-	cfg      Config
-	edge     *edge.Edge
-	browsers *browser.Rules
-	clock    replica.Clock
-	log      *slog.Logger
+	cfg Config
 
 	proxies atomic.Pointer[[]*proxy] // of the routes in force, in their order
 	streams streams
@@ -114,8 +110,7 @@ func New(cfg Config) *Gateway {
 		cfg.Dial = dialTCP
 	}
 	g := &Gateway{
-		cfg: cfg, edge: cfg.Edge, browsers: cfg.Browsers, clock: cfg.Clock,
-		log:       cfg.Logger,
+		cfg:       cfg,
 		streams:   streams{edge: cfg.Edge, state: cfg.State, clock: cfg.Clock},
 		readAhead: readahead.NewBudget[holder](cfg.Memory), wholeBodies: readahead.NewWholeBudget[holder](cfg.Memory),
 	}

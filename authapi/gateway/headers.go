@@ -87,7 +87,7 @@ func (r *proxy) hides(name, value []byte) bool {
 		return provider && !r.Settings.PreserveHost
 	}
 	if web.HasNamePrefix(name, "x-auth-") {
-		r.gateway.edge.NoteRemovedFromResponse(name)
+		r.gateway.cfg.Edge.NoteRemovedFromResponse(name)
 		return true
 	}
 	return limitHeader(name) || provider && accountHeader(name) || r.CORS != nil && web.HasNamePrefix(name, "access-control-")

@@ -112,7 +112,7 @@ func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
 				continue
 			}
 		case "Cookie": // the request itself keeps them, because an open WebSocket is checked again
-			out.addCookies(g.browsers.WithoutCookies(value))
+			out.addCookies(g.cfg.Browsers.WithoutCookies(value))
 			continue
 		case "Accept-Encoding", "Range", "Traceparent", "Tracestate":
 			if out.changing != nil {
@@ -126,7 +126,7 @@ func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
 		out.lines = appendLine(out.lines, "Cookie", out.cookie)
 	}
 	out.own = ownHeaders{lines: out.lines, route: &r.headers}
-	g.edge.Introduce(c, &out.own)
+	g.cfg.Edge.Introduce(c, &out.own)
 	for name, value := range r.headers.all() {
 		// Providers refuse some empty headers. An empty value only blanks one of this node's, and withholds drops the client's.
 		if len(value) > 0 && !hopHeader(name) {
@@ -137,7 +137,7 @@ func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
 		}
 	}
 	if out.own.invalid != "" {
-		g.log.Warn("request not sent", "route", r.Name, "error", "the header "+out.own.invalid+" has a control character", c.LogIDs())
+		g.cfg.Logger.Warn("request not sent", "route", r.Name, "error", "the header "+out.own.invalid+" has a control character", c.LogIDs())
 		return errBadGateway()
 	}
 	via := viaHTTP11
@@ -201,9 +201,9 @@ func (r *proxy) withholds(c *edge.Call, line *header.Line) bool {
 	if r.Places.Names(key) {
 		return true
 	}
-	reserved := r.gateway.edge.Claims(key) && !r.Places.Leaves(key)
+	reserved := r.gateway.cfg.Edge.Claims(key) && !r.Places.Leaves(key)
 	if reserved {
-		r.gateway.edge.NoteRemovedFromRequest(key)
+		r.gateway.cfg.Edge.NoteRemovedFromRequest(key)
 	}
 	return reserved
 }

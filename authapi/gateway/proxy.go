@@ -150,7 +150,7 @@ func (g *Gateway) upstreamError(c *edge.Call, x *exchange, err error) error {
 		if x.stale {
 			fields = append(fields, "cure", cureOfStale)
 		}
-		g.log.Warn("upstream failed", fields...)
+		g.cfg.Logger.Warn("upstream failed", fields...)
 	}
 	return p
 }
@@ -213,7 +213,7 @@ func (g *Gateway) copyResponse(c *edge.Call, x *exchange, a *response, fit fit) 
 	out.SetStatusCode(a.status)
 	copyResponseHeader(c, x, a)
 	if invitesRetry(a.status) && fit != corsOnly {
-		c.SetRetryAt(x.route.retryAt(&a.header, g.clock()))
+		c.SetRetryAt(x.route.retryAt(&a.header, g.cfg.Clock()))
 	}
 	switch {
 	case fit == corsOnly:
@@ -287,6 +287,6 @@ func takeOver(c *edge.Call, x *exchange, over func(), use func(conn net.Conn)) {
 // recovered keeps a panic in a connection's goroutine from ending the process.
 func (g *Gateway) recovered(where string) {
 	if r := recover(); r != nil {
-		g.log.Error("handler panicked", "panic", r, "in", where)
+		g.cfg.Logger.Error("handler panicked", "panic", r, "in", where)
 	}
 }

@@ -55,7 +55,7 @@ func (g *Gateway) Upstreams() []UpstreamCount {
 			n.Abandoned += u.counts[outcomeAbandoned].Load()
 			n.Broken += u.counts[outcomeBroken].Load()
 			n.Ejections += u.ejected.Load()
-			u.streak.report(n, g.clock())
+			u.streak.report(n, g.cfg.Clock())
 		}
 	}
 	return out

@@ -154,7 +154,7 @@ func (c *upstreamConn) completed() {
 	if c.busy--; c.busy > 0 || c.closed {
 		return
 	}
-	c.idleSince = c.user.gateway.clock()
+	c.idleSince = c.user.gateway.cfg.Clock()
 	c.user = nil
 	c.setDeadlineLocked(time.Now().Add(upstreamIdle))
 	if !c.pool.put(c) {

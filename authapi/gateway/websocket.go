@@ -123,7 +123,7 @@ func (g *Gateway) switchProtocols(c *edge.Call, x *exchange, t *tunnel, a *respo
 	key := string(c.Header.Get(header.SecWebSocketKey))
 	if t == nil || !ok || !web.EqualFold(a.header.get("Upgrade"), "websocket") || !web.Listed(a.header.get("Connection"), []byte("upgrade")) ||
 		string(a.header.get("Sec-Websocket-Accept")) != webSocketAccept(key) {
-		g.log.Warn("upstream failed", "route", x.route.Name, "upstream", x.up.URL, "error", "it switched protocols in a way that was not asked for")
+		g.cfg.Logger.Warn("upstream failed", "route", x.route.Name, "upstream", x.up.URL, "error", "it switched protocols in a way that was not asked for")
 		return errBadGateway()
 	}
 	if !t.attach(peer) {

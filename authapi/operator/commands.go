@@ -121,15 +121,15 @@ func (s *Service) operatorContext(ctx context.Context) (context.Context, context
 // lookUpUser finds a user by id, user name or e-mail address. The id comes first, because a user name can look like an id.
 func (s *Service) lookUpUser(name string) (*state.User, error) {
 	// Catch up, so that changes just made through another node are seen.
-	if err := s.cluster.CatchUpToWrite(); err != nil {
+	if err := s.cfg.Cluster.CatchUpToWrite(); err != nil {
 		return nil, err
 	}
 	if id := web.Trimmed(name); web.PlainID(id) {
-		if user, err := s.state.User(id); user != nil || err != nil {
+		if user, err := s.cfg.State.User(id); user != nil || err != nil {
 			return user, err
 		}
 	}
-	user, err := s.accounts.UserNamed(name)
+	user, err := s.cfg.Accounts.UserNamed(name)
 	if err == nil && user == nil {
 		return nil, web.NoSuchUser()
 	}
@@ -146,30 +146,30 @@ func (s *Service) FindUser(name string) (User, error) {
 }
 
 func (s *Service) operatorUser(user *state.User) (User, error) {
-	password, _ := password.Of(user, s.clock()) // an expired one-time password does not count
+	password, _ := password.Of(user, s.cfg.Clock()) // an expired one-time password does not count
 	u := User{
 		ID: user.ID, Username: user.Username, Email: user.Email, CreatedAt: web.FormatTime(user.CreatedAt), DisabledAt: web.TimeOrNull(user.DisabledAt),
 		DeletedAt: web.TimeOrNull(user.DeletedAt), HasPassword: password != "", Organizations: []Membership{}, SecondFactor: user.FactorAt != 0,
 		EmailVerified: user.EmailVerified, MustVerifyEmail: s.cfg.Auth.MustVerify(user), KeepSellerKeys: user.KeepSellerKeys,
 	}
-	identities, err := s.state.IdentitiesOf(user.ID)
+	identities, err := s.cfg.State.IdentitiesOf(user.ID)
 	if err != nil {
 		return u, err
 	}
 	for i := range identities {
 		u.Identities = append(u.Identities, account.NewIdentityBody(&identities[i]))
 	}
-	memberships, err := s.state.MembershipsOf(user.ID)
+	memberships, err := s.cfg.State.MembershipsOf(user.ID)
 	if err != nil {
 		return u, err
 	}
 	for _, m := range memberships {
-		org, err := s.state.Organization(m.OrganizationID)
+		org, err := s.cfg.State.Organization(m.OrganizationID)
 		if err != nil {
 			return u, err
 		}
 		if org != nil && org.DeletedAt == 0 {
-			plan := s.settings.Live().PlanName(org.Plan)
+			plan := s.cfg.Settings.Live().PlanName(org.Plan)
 			u.Organizations = append(u.Organizations, Membership{org.ID, org.Name, org.Personal, web.TextOrNull(plan), m.Role})
 		}
 	}
@@ -185,7 +185,7 @@ func (s *Service) newOneTime(ctx context.Context) (secret, hash string, err erro
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
 	secret = password.NewOneTime()
-	hash, err = s.passwords.Hash(ctx, secret)
+	hash, err = s.cfg.Passwords.Hash(ctx, secret)
 	return secret, hash, err
 }
 
@@ -208,7 +208,7 @@ func (s *Service) ResetPassword(ctx context.Context, by Operator, name string, c
 	if err != nil {
 		return OneTimePassword{}, operatorError(err)
 	}
-	now := s.clock()
+	now := s.cfg.Clock()
 	until := now.Add(password.OneTimeLife).UnixMilli()
 	links, err := s.cfg.OneTimeLinks(user.ID, password.OneTimeHash(hash, until))
 	if err != nil {
@@ -217,7 +217,7 @@ func (s *Service) ResetPassword(ctx context.Context, by Operator, name string, c
 	event := func(name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent {
 		return by.event(now, name, organizationID, subjectType, subjectID, detail...)
 	}
-	stays, err := s.accounts.ChangePassword(ctx, account.PasswordChange{User: user, Cleanup: cleanup, Event: event, Set: state.SetPassword{
+	stays, err := s.cfg.Accounts.ChangePassword(ctx, account.PasswordChange{User: user, Cleanup: cleanup, Event: event, Set: state.SetPassword{
 		UserID: user.ID, OldHash: user.PasswordHash, NewHash: password.OneTimeHash(hash, until), At: now.UnixMilli(),
 		Audit: replica.InOrder(
 			event("user.password_changed", user.PersonalOrg, replica.KindUser, user.ID, "one_time", "true"),
@@ -244,14 +244,14 @@ func (s *Service) ResetPassword(ctx context.Context, by Operator, name string, c
 
 // removeFactor removes a user's second factor, if there is one.
 func (s *Service) removeFactor(ctx context.Context, by Operator, userID string) error {
-	user, err := s.state.User(userID)
+	user, err := s.cfg.State.User(userID)
 	if err != nil || user == nil || user.FactorAt == 0 {
 		return err
 	}
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
-	now := s.clock()
-	_, err = s.cluster.Propose(ctx, state.SetSecondFactor{
+	now := s.cfg.Clock()
+	_, err = s.cfg.Cluster.Propose(ctx, state.SetSecondFactor{
 		UserID: user.ID, OldFactorAt: user.FactorAt, At: now.UnixMilli(),
 		Audit: []state.AuditEvent{by.event(now, account.EventFactorRemoved, user.PersonalOrg, replica.KindUser, user.ID)},
 	})
@@ -264,17 +264,17 @@ func errNoPasswords() *web.Problem {
 
 // SetPlan assigns a configured plan to an organization. An empty plan removes the assignment.
 func (s *Service) SetPlan(ctx context.Context, by Operator, organizationID, plan string) (PlanChange, error) {
-	set := s.settings.Live()
+	set := s.cfg.Settings.Live()
 	if plan = set.PlanName(plan); plan != "" && !set.HasPlan(plan) {
 		return PlanChange{}, web.Invalid("plan", s.noSuchPlan())
 	}
 	if !web.PlainID(organizationID) {
 		return PlanChange{}, web.NotFound()
 	}
-	if err := s.cluster.CatchUpToWrite(); err != nil {
+	if err := s.cfg.Cluster.CatchUpToWrite(); err != nil {
 		return PlanChange{}, operatorError(err)
 	}
-	org, err := organization.Read(s.state, organizationID)
+	org, err := organization.Read(s.cfg.State, organizationID)
 	if err != nil {
 		return PlanChange{}, err
 	}
@@ -286,8 +286,8 @@ func (s *Service) SetPlan(ctx context.Context, by Operator, organizationID, plan
 	}
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
-	now := s.clock()
-	_, err = s.cluster.Propose(ctx, state.SetPlan{
+	now := s.cfg.Clock()
+	_, err = s.cfg.Cluster.Propose(ctx, state.SetPlan{
 		OrganizationID: org.ID, Plan: set.StoredPlan(plan), At: now.UnixMilli(),
 		Audit: []state.AuditEvent{by.event(now, "organization.plan_changed", org.ID, replica.KindOrganization, org.ID, "from", set.PlanName(org.Plan), "plan", plan)},
 	})
@@ -299,7 +299,7 @@ func (s *Service) SetPlan(ctx context.Context, by Operator, organizationID, plan
 
 // noSuchPlan names the plans that there are.
 func (s *Service) noSuchPlan() string {
-	plans := s.settings.Live().Plans()
+	plans := s.cfg.Settings.Live().Plans()
 	if len(plans) == 0 {
 		return "is unknown: the settings in force have no plans; `sluice settings apply` adds some"
 	}
@@ -311,7 +311,7 @@ func (s *Service) noSuchPlan() string {
 func (s *Service) PutSettings(ctx context.Context, by Operator, settings state.Settings, changes string) error {
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
-	now := s.clock()
+	now := s.cfg.Clock()
 	settings.AppliedAt, settings.Address = now.UnixMilli(), by.Address
 	name := "policy.applied"
 	var detail []string
@@ -321,7 +321,7 @@ func (s *Service) PutSettings(ctx context.Context, by Operator, settings state.S
 	}
 	digest := sha256.Sum256([]byte(settings.Text))
 	detail = append(detail, "sha256", hex.EncodeToString(digest[:]), "changes", changes, "node", s.cfg.NodeID)
-	_, err := s.cluster.Propose(ctx, state.PutSettings{
+	_, err := s.cfg.Cluster.Propose(ctx, state.PutSettings{
 		Settings: settings,
 		Audit:    []state.AuditEvent{by.event(now, name, "", replica.KindSettings, strconv.FormatUint(settings.Version, 10), detail...)},
 	})
@@ -338,7 +338,7 @@ func (s *Service) PutSettings(ctx context.Context, by Operator, settings state.S
 // the old one verify until they end. A key that does not sign yet can be replaced too. It is refused if too many keys verify
 // already.
 func (s *Service) RotateSigningKey(ctx context.Context, by Operator) (RotatedKey, error) {
-	if err := s.cluster.CatchUpToWrite(); err != nil {
+	if err := s.cfg.Cluster.CatchUpToWrite(); err != nil {
 		return RotatedKey{}, operatorError(err)
 	}
 	s.upkeep.mu.Lock()
@@ -367,10 +367,10 @@ func (s *Service) AuditLog(query func(name string) string) (AuditPage, error) {
 	if err := web.InvalidFields(wrong); err != nil {
 		return AuditPage{}, err
 	}
-	if err := s.cluster.CatchUp(); err != nil && !errors.Is(err, state.ErrUnavailable) {
+	if err := s.cfg.Cluster.CatchUp(); err != nil && !errors.Is(err, state.ErrUnavailable) {
 		return AuditPage{}, operatorError(err)
 	}
-	events, next, err := s.state.Audit(filter, before, limit)
+	events, next, err := s.cfg.State.Audit(filter, before, limit)
 	if err != nil {
 		return AuditPage{}, err
 	}

@@ -29,10 +29,10 @@ func (s *Service) CreateUser(ctx context.Context, by Operator, username, email s
 	if err := web.InvalidFields(wrong); err != nil {
 		return CreatedUser{}, err
 	}
-	if err := s.accounts.CheckLegacyEmail(email); err != nil {
+	if err := s.cfg.Accounts.CheckLegacyEmail(email); err != nil {
 		return CreatedUser{}, operatorError(err)
 	}
-	now := s.clock()
+	now := s.cfg.Clock()
 	at, org := now.UnixMilli(), web.NewID(web.IDOrganization, now)
 	user := state.User{ID: web.NewID(web.IDUser, now), Username: username, Email: email, EmailVerified: verified, CreatedAt: at, PersonalOrg: org}
 	made := CreatedUser{UserID: user.ID, Username: username, Email: email, EmailVerified: verified, OrganizationID: org}
@@ -55,7 +55,7 @@ func (s *Service) CreateUser(ctx context.Context, by Operator, username, email s
 	}
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
-	_, err = s.cluster.Propose(ctx, state.RegisterUser{
+	_, err = s.cfg.Cluster.Propose(ctx, state.RegisterUser{
 		User:         user,
 		Take:         take,
 		Organization: state.Organization{ID: org, Name: username, Personal: true, CreatedAt: at, CreatedBy: user.ID},

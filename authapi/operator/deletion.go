@@ -81,7 +81,7 @@ func (s *Service) DeleteUser(ctx context.Context, by Operator, name, note string
 
 // departures returns a command for each of the user's organizations but the personal one. They would not fit into one entry.
 func (r repair) departures(user *state.User) (commands []state.Command, err error) {
-	memberships, err := r.state.MembershipsOf(user.ID)
+	memberships, err := r.cfg.State.MembershipsOf(user.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +117,7 @@ func (r repair) endsWith(user *state.User, m state.Membership) (bool, error) {
 	case m.Role != state.RoleOwner:
 		return false, nil
 	}
-	others, err := account.HasOthers(r.state, m)
+	others, err := account.HasOthers(r.cfg.State, m)
 	if replica.RefusedWith(err, state.CodeLastOwner) {
 		return false, web.NewProblem(http.StatusConflict, state.CodeLastOwner, fmt.Sprintf("the other members of %s would have no active owner: "+
 			"run `sluice org transfer %[1]s USER` or `sluice org delete %[1]s` first", m.OrganizationID))
@@ -133,7 +133,7 @@ func (r repair) leftovers(user *state.User) (commands []state.Command, live []st
 		return nil, nil, err
 	}
 	for _, part := range parts {
-		org, err := r.state.Organization(part.OrganizationID)
+		org, err := r.cfg.State.Organization(part.OrganizationID)
 		if err != nil {
 			return nil, nil, err
 		}

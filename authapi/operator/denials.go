@@ -53,7 +53,7 @@ func (s *Service) RevokeToken(ctx context.Context, by Operator, r TokenRevocatio
 	if err := s.checkRevocation(&r); err != nil {
 		return RevokedToken{}, err
 	}
-	now := s.clock()
+	now := s.cfg.Clock()
 	d := state.Denial{Issuer: r.Issuer, Subject: r.Subject, TokenID: r.TokenID, CreatedAt: now.UnixMilli()}
 	if r.Seconds > 0 {
 		d.ExpiresAt = d.CreatedAt + r.Seconds*1000
@@ -87,7 +87,7 @@ func (s *Service) RevokeToken(ctx context.Context, by Operator, r TokenRevocatio
 	}
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
-	result, err := s.cluster.Propose(ctx, cmd)
+	result, err := s.cfg.Cluster.Propose(ctx, cmd)
 	if replica.RefusedWith(err, state.CodeNotFound) {
 		err = web.NewProblem(http.StatusNotFound, "not_found", "there is no such revocation; `sluice token revoked` lists them")
 	}
@@ -110,7 +110,7 @@ func (s *Service) checkRevocation(r *TokenRevocation) error {
 		return web.Invalid("subject", plain)
 	case r.TokenID != "" && !issuer.PlainName(r.TokenID):
 		return web.Invalid("token_id", plain)
-	case !issuer.PlainName(r.Issuer), !r.Undo && !s.credentials.Issuers().Has(r.Issuer):
+	case !issuer.PlainName(r.Issuer), !r.Undo && !s.cfg.Credentials.Issuers().Has(r.Issuer):
 		return web.Invalid("issuer", "is not configured: write it exactly as in auth.issuers")
 	case r.Seconds < 0 || r.Seconds > maxDenialSeconds || r.Seconds > 0 && r.Undo:
 		return web.Invalid("seconds", fmt.Sprintf("must be 0 to %d, and 0 with undo", maxDenialSeconds))
@@ -120,18 +120,18 @@ func (s *Service) checkRevocation(r *TokenRevocation) error {
 
 // holderOf returns whom a valid token speaks for.
 func (s *Service) holderOf(token string, now time.Time) (*credential.Principal, error) {
-	if err := s.cluster.CatchUpToWrite(); err != nil {
+	if err := s.cfg.Cluster.CatchUpToWrite(); err != nil {
 		return nil, err
 	}
 	raw := []byte(token)
-	id, err := s.credentials.Identify(raw, sha256.Sum256(raw), now)
+	id, err := s.cfg.Credentials.Identify(raw, sha256.Sum256(raw), now)
 	if err != nil {
 		return nil, err
 	}
 	if id.Kind == credential.KindRefresh { // a token of any generation names its session
 		return &credential.Principal{SessionID: id.Refresh.SessionID()}, nil
 	}
-	cred, err := s.credentials.Examine(s.settings.Live(), raw, policy.Asker{}, now)
+	cred, err := s.cfg.Credentials.Examine(s.cfg.Settings.Live(), raw, policy.Asker{}, now)
 	var bad *web.Problem
 	switch {
 	case err == nil:
@@ -142,7 +142,7 @@ func (s *Service) holderOf(token string, now time.Time) (*credential.Principal, 
 		return nil, err
 	}
 	// A token can be revoked while its subject is refused, because that may be undone.
-	if t, err := s.credentials.Issuers().Verify(raw, sha256.Sum256(raw), now); err == nil {
+	if t, err := s.cfg.Credentials.Issuers().Verify(raw, sha256.Sum256(raw), now); err == nil {
 		return &credential.Principal{ExpiresAt: t.ExpiresAt, Foreign: t}, nil
 	}
 	return nil, web.Invalid("token", "is not valid now, so nothing was revoked: "+bad.Detail)
@@ -155,7 +155,7 @@ func (s *Service) ListRevokedTokens(query func(name string) string) (Page[Revoke
 		if err != nil {
 			return nil, web.Invalid("cursor", "is not a cursor of this list")
 		}
-		return s.state.Denials(string(hash), limit)
+		return s.cfg.State.Denials(string(hash), limit)
 	}
 	names := func(d *state.Denial) []string { return []string{d.Issuer, d.Subject, d.TokenID} }
 	return listForOperator(s, "denials", "", query, read, func(d *state.Denial) string { return fmt.Sprintf("%x", d.Hash()) }, names, revokedToken)

@@ -28,7 +28,7 @@ func (s *Service) DisableUser(ctx context.Context, by Operator, name string, kee
 func (s *Service) FindUserWithKeys(name string) (User, error) {
 	user, err := s.FindUser(name)
 	if err == nil {
-		user.SellerKeys = s.accounts.SellerKeysOf(user.ID, s.clock())
+		user.SellerKeys = s.cfg.Accounts.SellerKeysOf(user.ID, s.cfg.Clock())
 	}
 	return user, err
 }
@@ -49,7 +49,7 @@ func (r repair) setUserDisabled(ctx context.Context, name string, disabled bool,
 	event, detail := "user.enabled", []string(nil)
 	var stopped *account.StoppedKeys
 	if disabled {
-		event, stopped = "user.disabled", r.accounts.KeysStoppedWith(user.ID, cmd.KeepSellerKeys, r.clock())
+		event, stopped = "user.disabled", r.cfg.Accounts.KeysStoppedWith(user.ID, cmd.KeepSellerKeys, r.cfg.Clock())
 	}
 	if keepSellerKeys != nil {
 		detail = []string{"keep_seller_keys", strconv.FormatBool(*keepSellerKeys)}
@@ -57,15 +57,15 @@ func (r repair) setUserDisabled(ctx context.Context, name string, disabled bool,
 	cmd.Audit = r.audit(event, user.PersonalOrg, replica.KindUser, user.ID, detail...)
 	ctx, cancel := r.operatorContext(ctx)
 	defer cancel()
-	if _, err := r.cluster.Propose(ctx, cmd); err != nil {
+	if _, err := r.cfg.Cluster.Propose(ctx, cmd); err != nil {
 		return User{}, operatorError(err)
 	}
-	if user, err = r.state.User(user.ID); err != nil {
+	if user, err = r.cfg.State.User(user.ID); err != nil {
 		return User{}, err
 	}
 	changed, err := r.operatorUser(user)
 	if disabled {
-		changed.AffectedKeys, changed.SeenKeys = stopped, r.accounts.KeysSeenBy(user, r.clock())
+		changed.AffectedKeys, changed.SeenKeys = stopped, r.cfg.Accounts.KeysSeenBy(user, r.cfg.Clock())
 	}
 	return changed, err
 }

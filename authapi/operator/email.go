@@ -70,22 +70,22 @@ func (r repair) userAndAddress(name, address string) (user *state.User, email st
 		return nil, "", web.Invalid("email", "must be an e-mail address")
 	}
 	if user, err = r.lookUpUser(name); err == nil {
-		err = r.accounts.CheckNewEmail(user, email)
+		err = r.cfg.Accounts.CheckNewEmail(user, email)
 	}
 	return user, email, operatorError(err)
 }
 
 // transferEmail is [account.Service.TransferEmail] for an operator. detail is for its events.
 func (s *Service) transferEmail(by Operator, user *state.User, email string, detail ...string) (*state.EmailTransfer, error) {
-	return s.accounts.TransferEmail(user, email, func(name, org, subjectType, subjectID string, more ...string) state.AuditEvent {
-		return by.event(s.clock(), name, org, subjectType, subjectID, append(more, detail...)...)
+	return s.cfg.Accounts.TransferEmail(user, email, func(name, org, subjectType, subjectID string, more ...string) state.AuditEvent {
+		return by.event(s.cfg.Clock(), name, org, subjectType, subjectID, append(more, detail...)...)
 	})
 }
 
 // catchUpOnLocked lets transferEmail find an account that has just registered at another node.
 func (s *Service) catchUpOnLocked() error {
-	if !s.accounts.ProvisionalEmails() {
+	if !s.cfg.Accounts.ProvisionalEmails() {
 		return nil
 	}
-	return s.cluster.CatchUpToWrite()
+	return s.cfg.Cluster.CatchUpToWrite()
 }

@@ -31,12 +31,12 @@ var asOperator = state.Actor{Operator: true}
 // The key's limit may be above the plan, as with [Service.SetKeyLimit].
 func (s *Service) CreateKey(ctx context.Context, by Operator, req KeyRequest) (Key, error) {
 	req.OrganizationID = cmp.Or(req.OrganizationID, state.DefaultOrgID)
-	now := s.clock()
+	now := s.cfg.Clock()
 	key := state.APIKey{
 		ID: web.NewID(web.IDKey, now), OrganizationID: req.OrganizationID, CreatedBy: state.ByOperator, Environment: credential.EnvLive,
 		CreatedAt: now.UnixMilli(),
 	}
-	if err := organization.FillKey(s.settings.Live(), now, &key, req.CreateKeyRequest); err != nil {
+	if err := organization.FillKey(s.cfg.Settings.Live(), now, &key, req.CreateKeyRequest); err != nil {
 		return Key{}, err
 	}
 	if !web.PlainID(key.OrganizationID) {
@@ -52,7 +52,7 @@ func (s *Service) CreateKey(ctx context.Context, by Operator, req KeyRequest) (K
 	if err != nil {
 		return Key{}, operatorError(err)
 	}
-	secret, hash, prefix := s.credentials.NewKey(key.Environment)
+	secret, hash, prefix := s.cfg.Credentials.NewKey(key.Environment)
 	key.Hash, key.Prefix = hash[:], prefix
 	err = s.proposeForKey(ctx, req.Note, errNoSuchOrganization(), state.CreateKey{Key: key, Actor: asOperator, Audit: []state.AuditEvent{
 		by.event(now, "api_key.created", key.OrganizationID, replica.KindKey, key.ID, noted(req.Note, organization.CreatedDetail(&key)...)...),
@@ -66,7 +66,7 @@ func (s *Service) CreateKey(ctx context.Context, by Operator, req KeyRequest) (K
 // checkGrant refuses scopes that a key of a self-service organization would not have at any route. It binds operators too, because
 // the customer can edit that key. had are the key's present scopes.
 func (s *Service) checkGrant(organizationID string, scopes, had []string) error {
-	unlisted, err := organization.UnlistedScopes(s.state, s.cluster, s.settings.Live(), organizationID, scopes, had)
+	unlisted, err := organization.UnlistedScopes(s.cfg.State, s.cfg.Cluster, s.cfg.Settings.Live(), organizationID, scopes, had)
 	if err != nil || unlisted == nil {
 		return operatorError(err)
 	}
@@ -85,10 +85,10 @@ func (s *Service) withOrganization(ctx context.Context, by Operator, id string) 
 	if id != state.DefaultOrgID {
 		return ctx, nil
 	}
-	if org, err := s.state.Organization(id); err != nil || org != nil {
+	if org, err := s.cfg.State.Organization(id); err != nil || org != nil {
 		return ctx, err
 	}
-	now := s.clock()
+	now := s.cfg.Clock()
 	return replica.After(ctx, state.CreateDefaultOrg{At: now.UnixMilli(), Audit: []state.AuditEvent{
 		by.event(now, "organization.created", id, replica.KindOrganization, id, "name", state.DefaultOrgName),
 	}}), nil
@@ -103,10 +103,10 @@ func (s *Service) SetKeyEnabled(ctx context.Context, by Operator, name string, e
 	if err := organization.CheckEnable(key); enabled && key.RevokedAt == 0 && err != nil {
 		return Key{}, err
 	}
-	descendants := organization.ReadDescendants(s.state, key, s.clock())
+	descendants := organization.ReadDescendants(s.cfg.State, key, s.cfg.Clock())
 	detail := noted(note, "changed", "enabled", "enabled", strconv.FormatBool(enabled))
 	err = s.proposeForKey(ctx, note, errNoSuchKey(), state.UpdateKey{KeyID: key.ID, Actor: asOperator, Enabled: &enabled, Audit: []state.AuditEvent{
-		by.event(s.clock(), "api_key.updated", key.OrganizationID, replica.KindKey, key.ID, detail...),
+		by.event(s.cfg.Clock(), "api_key.updated", key.OrganizationID, replica.KindKey, key.ID, detail...),
 	}})
 	if err != nil {
 		return Key{}, err
@@ -122,7 +122,7 @@ func (s *Service) RotateKey(ctx context.Context, by Operator, name string, grace
 	if err != nil {
 		return Key{}, operatorError(err)
 	}
-	now := s.clock()
+	now := s.cfg.Clock()
 	if err := organization.CheckRotate(key, now); err != nil {
 		return Key{}, err
 	}
@@ -130,7 +130,7 @@ func (s *Service) RotateKey(ctx context.Context, by Operator, name string, grace
 	if err != nil {
 		return Key{}, err
 	}
-	secret, hash, prefix := s.credentials.NewKey(key.Environment)
+	secret, hash, prefix := s.cfg.Credentials.NewKey(key.Environment)
 	detail := noted(note, "grace_period_seconds", strconv.FormatInt(graceSeconds, 10))
 	err = s.proposeForKey(ctx, note, errNoSuchKey(), state.RotateKey{
 		KeyID: key.ID, Actor: asOperator, OldHash: key.Hash, NewHash: hash[:], NewPrefix: prefix, At: now.UnixMilli(), PreviousUntil: until,
@@ -149,7 +149,7 @@ func (s *Service) proposeForKey(ctx context.Context, note string, gone error, cm
 	}
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
-	switch _, err := s.cluster.Propose(ctx, cmd); {
+	switch _, err := s.cfg.Cluster.Propose(ctx, cmd); {
 	case replica.RefusedWith(err, state.CodeNotFound), replica.RefusedWith(err, state.CodeForbidden):
 		return gone
 	case err != nil:
@@ -160,7 +160,7 @@ func (s *Service) proposeForKey(ctx context.Context, note string, gone error, cm
 
 // changedKey reads a key that this node has just changed. It needs no leader, so an election cannot lose the secret.
 func (s *Service) changedKey(id, secret string) (Key, error) {
-	key, err := s.state.Key(id)
+	key, err := s.cfg.State.Key(id)
 	if err != nil {
 		return Key{}, err
 	}

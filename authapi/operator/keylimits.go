@@ -34,8 +34,8 @@ func (s *Service) SetKeyLimit(ctx context.Context, by Operator, name string, lim
 	if limit.Window != "" {
 		detail = append(detail, "window", calendar.Window(limit.RateWindow()).String())
 	}
-	_, err = s.cluster.Propose(ctx, state.SetKeyLimit{KeyID: key.ID, RateLimit: limit.Limit, RateWindow: limit.RateWindow(), Audit: []state.AuditEvent{
-		by.event(s.clock(), "api_key.updated", key.OrganizationID, replica.KindKey, key.ID, detail...),
+	_, err = s.cfg.Cluster.Propose(ctx, state.SetKeyLimit{KeyID: key.ID, RateLimit: limit.Limit, RateWindow: limit.RateWindow(), Audit: []state.AuditEvent{
+		by.event(s.cfg.Clock(), "api_key.updated", key.OrganizationID, replica.KindKey, key.ID, detail...),
 	}})
 	if err != nil {
 		return Key{}, operatorError(err)
@@ -48,19 +48,19 @@ func (s *Service) abovePlan(k *state.APIKey) (bool, error) {
 	if k.RateLimit == 0 || k.RevokedAt != 0 {
 		return false, nil
 	}
-	org, err := s.state.Organization(k.OrganizationID)
+	org, err := s.cfg.State.Organization(k.OrganizationID)
 	if err != nil || org == nil || org.DeletedAt != 0 {
 		return false, err
 	}
-	a, err := organization.AccountOf(s.state, org, k.Owner, s.clock())
-	return s.settings.Live().AbovePlan(k, a), err
+	a, err := organization.AccountOf(s.cfg.State, org, k.Owner, s.cfg.Clock())
+	return s.cfg.Settings.Live().AbovePlan(k, a), err
 }
 
 // keysAbovePlan returns up to limit keys that are above their plan, after the key id of the organization org. If of is not "", it looks only at
 // that organization. Plans change without the keys, so there is no index and the call may read every key.
 func (s *Service) keysAbovePlan(of, org, id string, limit int) (found []state.APIKey, err error) {
 	for org = cmp.Or(of, org); ; {
-		keys, err := s.state.AllKeys(org, id, organization.KeyPage)
+		keys, err := s.cfg.State.AllKeys(org, id, organization.KeyPage)
 		if err != nil || len(keys) == 0 {
 			return found, err
 		}

@@ -21,11 +21,11 @@ func (s *Service) RestoreKeys(ctx context.Context, by Operator, name, before str
 		return done, operatorError(err)
 	}
 	var filter organization.KeyFilter
-	if err := filter.OnlyRestorable(maker, before, s.clock()); err != nil {
+	if err := filter.OnlyRestorable(maker, before, s.cfg.Clock()); err != nil {
 		return done, err
 	}
 	for after := ""; ; {
-		keys, err := s.state.Keys(maker.OrganizationID, after, organization.KeyPage)
+		keys, err := s.cfg.State.Keys(maker.OrganizationID, after, organization.KeyPage)
 		if err != nil || len(keys) == 0 {
 			return done, err
 		}
@@ -40,8 +40,8 @@ func (s *Service) RestoreKeys(ctx context.Context, by Operator, name, before str
 
 // restorePage enables the keys that filter selects, and returns their number.
 func (s *Service) restorePage(ctx context.Context, by Operator, keys []state.APIKey, filter *organization.KeyFilter) (int, error) {
-	now := s.clock()
-	states := organization.NewKeyStates(s.state, now)
+	now := s.cfg.Clock()
+	states := organization.NewKeyStates(s.cfg.State, now)
 	var cmds []state.UpdateKey
 	for i := range keys {
 		k := &keys[i]
@@ -61,7 +61,7 @@ func (s *Service) restorePage(ctx context.Context, by Operator, keys []state.API
 	}
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
-	if err := organization.ProposeUpdates(ctx, s.cluster, cmds); err != nil {
+	if err := organization.ProposeUpdates(ctx, s.cfg.Cluster, cmds); err != nil {
 		return 0, operatorError(err)
 	}
 	return len(cmds), nil

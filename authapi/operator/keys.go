@@ -39,7 +39,7 @@ func errNoSuchKey() *web.Problem {
 }
 
 func (s *Service) operatorKey(k *state.APIKey) (Key, error) {
-	if err := organization.NewKeyStates(s.state, s.clock()).Apply(k); err != nil {
+	if err := organization.NewKeyStates(s.cfg.State, s.cfg.Clock()).Apply(k); err != nil {
 		return Key{}, err
 	}
 	shown, err := s.operatorKeys([]*state.APIKey{k})
@@ -61,7 +61,7 @@ func (s *Service) operatorKeys(keys []*state.APIKey) ([]Key, error) {
 	}
 	shown := make([]Key, len(keys))
 	for i, k := range keys {
-		org, err := s.state.Organization(k.OrganizationID)
+		org, err := s.cfg.State.Organization(k.OrganizationID)
 		if err != nil {
 			return nil, err
 		}
@@ -69,11 +69,11 @@ func (s *Service) operatorKeys(keys []*state.APIKey) ([]Key, error) {
 		if err != nil {
 			return nil, err
 		}
-		a, err := organization.AccountOf(s.state, cmp.Or(org, &state.Organization{}), k.Owner, s.clock())
+		a, err := organization.AccountOf(s.cfg.State, cmp.Or(org, &state.Organization{}), k.Owner, s.cfg.Clock())
 		if err != nil {
 			return nil, err
 		}
-		body := organization.NewKeyBody(s.settings.Live(), k, a, &usage[i])
+		body := organization.NewKeyBody(s.cfg.Settings.Live(), k, a, &usage[i])
 		shown[i] = Key{KeyBody: *body, RevokedAt: web.TimeOrNull(k.RevokedAt), AbovePlan: above}
 	}
 	return shown, nil
@@ -84,7 +84,7 @@ func (s *Service) operatorKeys(keys []*state.APIKey) ([]Key, error) {
 func (s *Service) ListKeys(query func(name string) string) (Page[Key], error) {
 	of := query("organization_id")
 	if of != "" {
-		_, err := foundHere(s, func() (*state.Organization, error) { return organization.Read(s.state, of) })
+		_, err := foundHere(s, func() (*state.Organization, error) { return organization.Read(s.cfg.State, of) })
 		if errors.Is(err, ErrNoSubject) {
 			err = errNoSuchOrganization()
 		}
@@ -96,11 +96,11 @@ func (s *Service) ListKeys(query func(name string) string) (Page[Key], error) {
 	if above != "" && above != "true" {
 		return Page[Key]{}, web.Invalid("above_plan", "must be true, or left out")
 	}
-	filter, err := organization.ReadKeyFilter(s.settings.Live(), query)
+	filter, err := organization.ReadKeyFilter(s.cfg.Settings.Live(), query)
 	if err != nil {
 		return Page[Key]{}, err
 	}
-	now := s.clock()
+	now := s.cfg.Clock()
 	texts := func(k *state.APIKey) []string {
 		if k.RevokedAt != 0 || !filter.Selects(k, now) {
 			return nil
@@ -114,11 +114,11 @@ func (s *Service) ListKeys(query func(name string) string) (Page[Key], error) {
 			return s.keysAbovePlan(of, organization, id, limit)
 		}
 		if of != "" {
-			return filter.Candidates(s.state, of, id, limit)
+			return filter.Candidates(s.cfg.State, of, id, limit)
 		}
-		return s.state.AllKeys(organization, id, limit)
+		return s.cfg.State.AllKeys(organization, id, limit)
 	}
-	states := organization.NewKeyStates(s.state, now)
+	states := organization.NewKeyStates(s.cfg.State, now)
 	found, err := listForOperator(s, "keys", of, query, func(after string, limit int) ([]state.APIKey, error) {
 		keys, err := candidates(after, limit)
 		for i := 0; i < len(keys) && err == nil; i++ {
@@ -135,18 +135,18 @@ func (s *Service) ListKeys(query func(name string) string) (Page[Key], error) {
 
 // lookUpKey finds a key by its id, or by its SHA-256 in hexadecimal digits.
 func (s *Service) lookUpKey(name string) (*state.APIKey, error) {
-	if err := s.cluster.CatchUpToWrite(); err != nil {
+	if err := s.cfg.Cluster.CatchUpToWrite(); err != nil {
 		return nil, err
 	}
 	var key *state.APIKey
 	hash, err := hex.DecodeString(name)
 	switch {
 	case err == nil && len(hash) == 32:
-		if key, err = s.state.KeyByHash([32]byte(hash)); err == nil && key != nil {
-			key, err = s.state.Key(key.ID) // with its metadata
+		if key, err = s.cfg.State.KeyByHash([32]byte(hash)); err == nil && key != nil {
+			key, err = s.cfg.State.Key(key.ID) // with its metadata
 		}
 	case web.PlainID(name):
-		key, err = s.state.Key(name)
+		key, err = s.cfg.State.Key(name)
 	default:
 		return nil, errNoSuchKey()
 	}
@@ -176,14 +176,14 @@ func (s *Service) RevokeKey(ctx context.Context, by Operator, name, note string)
 	if err != nil {
 		return Key{}, operatorError(err)
 	}
-	revocable, deleted, err := replica.Revocable(s.state, key)
+	revocable, deleted, err := replica.Revocable(s.cfg.State, key)
 	if err != nil {
 		return Key{}, err
 	}
 	if !revocable {
 		return Key{}, web.NewProblem(http.StatusConflict, "conflict", "the API key has been revoked already")
 	}
-	descendants := organization.ReadDescendants(s.state, key, s.clock())
+	descendants := organization.ReadDescendants(s.cfg.State, key, s.cfg.Clock())
 	if err := s.revokeForOperator(ctx, by, key, note, revocationKind{deleted: deleted}); err != nil {
 		return Key{}, operatorError(err)
 	}
@@ -210,7 +210,7 @@ type revocationKind struct {
 func (s *Service) revokeForOperator(ctx context.Context, by Operator, key *state.APIKey, note string, kind revocationKind) error {
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
-	now := s.clock()
+	now := s.cfg.Clock()
 	revoke := state.RevokeKey{KeyID: key.ID, Actor: state.Actor{Operator: true}, At: now.UnixMilli(), Audit: []state.AuditEvent{
 		by.event(now, "api_key.revoked", key.OrganizationID, replica.KindKey, key.ID, noted(note, "name", key.Name)...),
 	}}
@@ -223,7 +223,7 @@ func (s *Service) revokeForOperator(ctx context.Context, by Operator, key *state
 	default:
 		cmd = state.RevokeKeyAndSuspend(revoke)
 	}
-	_, err := s.cluster.Propose(ctx, cmd)
+	_, err := s.cfg.Cluster.Propose(ctx, cmd)
 	if replica.RefusedWith(err, state.CodeForbidden) {
 		return s.revokeByHash(ctx, key, revoke)
 	}
@@ -234,7 +234,7 @@ func (s *Service) revokeForOperator(ctx context.Context, by Operator, key *state
 // If a rotation comes first, revokeByHash retries once.
 func (s *Service) revokeByHash(ctx context.Context, key *state.APIKey, revoke state.RevokeKey) error {
 	for range 2 {
-		_, refusal := s.cluster.Propose(ctx, withoutActor(key, revoke))
+		_, refusal := s.cfg.Cluster.Propose(ctx, withoutActor(key, revoke))
 		if !replica.RefusedWith(refusal, state.CodeNotFound) && !replica.RefusedWith(refusal, state.CodeConflict) {
 			return refusal
 		}
@@ -267,10 +267,10 @@ func (s *Service) RevokeKeys(ctx context.Context, by Operator, organizationID, n
 	if err := checkNote(note); err != nil {
 		return done, err
 	}
-	if err := s.cluster.CatchUpToWrite(); err != nil {
+	if err := s.cfg.Cluster.CatchUpToWrite(); err != nil {
 		return done, operatorError(err)
 	}
-	org, err := organization.Read(s.state, organizationID)
+	org, err := organization.Read(s.cfg.State, organizationID)
 	if err != nil {
 		return done, err
 	}
@@ -283,7 +283,7 @@ func (s *Service) RevokeKeys(ctx context.Context, by Operator, organizationID, n
 	}
 	var first int64 // by the log's time, which this node's clock may not match
 	for after := ""; ; {
-		keys, err := s.state.Keys(organizationID, after, organization.KeyPage)
+		keys, err := s.cfg.State.Keys(organizationID, after, organization.KeyPage)
 		if err != nil || len(keys) == 0 {
 			return done, err
 		}

@@ -59,7 +59,7 @@ func listForOperator[E, T any](s *Service, list, of string, query func(name stri
 	if err != nil {
 		return page, err
 	}
-	if err := s.cluster.CatchUp(); err != nil && !errors.Is(err, state.ErrUnavailable) {
+	if err := s.cfg.Cluster.CatchUp(); err != nil && !errors.Is(err, state.ErrUnavailable) {
 		return page, operatorError(err)
 	}
 	found, next, err := search(query("search"), after, limit, read, key, texts)
@@ -80,7 +80,7 @@ func listForOperator[E, T any](s *Service, list, of string, query func(name stri
 
 // ListUsers lists the users that are not deleted, the oldest first. query has search, limit and cursor.
 func (s *Service) ListUsers(query func(name string) string) (Page[User], error) {
-	return listForOperator(s, "users", "", query, s.state.Users, func(u *state.User) string { return u.ID },
+	return listForOperator(s, "users", "", query, s.cfg.State.Users, func(u *state.User) string { return u.ID },
 		func(u *state.User) []string { return unlessDeleted(u.DeletedAt, u.ID, u.Username, u.Email) }, s.operatorUser)
 }
 
@@ -95,7 +95,7 @@ func (s *Service) ListOrganizations(query func(name string) string) (Page[Organi
 		return Page[Organization]{}, web.Invalid("largest", "must be true, or left out")
 	}
 	read := func(after string, limit int) ([]state.Organization, error) {
-		return organization.ReadPage(s.state, after, limit)
+		return organization.ReadPage(s.cfg.State, after, limit)
 	}
 	return listForOperator(s, "organizations", "", query, read, func(o *state.Organization) string { return o.ID },
 		func(o *state.Organization) []string { return unlessDeleted(o.DeletedAt, o.ID, o.Name) }, s.showOrganization)
@@ -116,8 +116,8 @@ func (s *Service) showOrganization(o *state.Organization) (shown Organization, e
 }
 
 func (s *Service) newOrganization(o *state.Organization) Organization {
-	names := s.settings.Live().Names
-	created := cmp.Or(o.CreatedAt, s.clock().UnixMilli()) // the default organization has no time until it is stored
+	names := s.cfg.Settings.Live().Names
+	created := cmp.Or(o.CreatedAt, s.cfg.Clock().UnixMilli()) // the default organization has no time until it is stored
 	plan := web.TextOrNull(names.PlanName(o.Plan))
 	shown := Organization{
 		ID: o.ID, Name: o.Name, Personal: o.Personal, Plan: plan, CreatedAt: web.FormatTime(created), DeletedAt: web.TimeOrNull(o.DeletedAt),
@@ -136,7 +136,7 @@ func (s *Service) ListSessions(name string) (Page[Session], error) {
 	if err != nil {
 		return page, operatorError(err)
 	}
-	sessions, err := s.state.SessionsOf(user.ID)
+	sessions, err := s.cfg.State.SessionsOf(user.ID)
 	for _, x := range sessions {
 		x.ExpiresAt = s.cfg.Auth.SessionExpiry(&x)
 		page.Data = append(page.Data, Session{
@@ -152,24 +152,24 @@ func (s *Service) EndSession(ctx context.Context, by Operator, id, note string) 
 	if err := checkNote(note); err != nil {
 		return err
 	}
-	if err := s.cluster.CatchUpToWrite(); err != nil {
+	if err := s.cfg.Cluster.CatchUpToWrite(); err != nil {
 		return operatorError(err)
 	}
-	session, err := s.state.Session(id)
+	session, err := s.cfg.State.Session(id)
 	if err != nil {
 		return err
 	}
 	if session == nil || session.EndedAt != 0 {
 		return web.NewProblem(http.StatusNotFound, "not_found", "there is no such session, or it has ended")
 	}
-	user, err := s.state.User(session.UserID)
+	user, err := s.cfg.State.User(session.UserID)
 	if err != nil || user == nil {
 		return err
 	}
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
-	now := s.clock()
-	_, err = s.cluster.Propose(ctx, state.EndSession{
+	now := s.cfg.Clock()
+	_, err = s.cfg.Cluster.Propose(ctx, state.EndSession{
 		SessionID: id, UserID: session.UserID, At: now.UnixMilli(), Reason: account.EndRevoked,
 		Audit: []state.AuditEvent{by.event(now, "session.ended", user.PersonalOrg, replica.KindSession, id, noted(note, "reason", account.EndRevoked)...)},
 	})

@@ -61,7 +61,7 @@ func (s *Service) Maintain(ctx context.Context) error {
 	u := &s.upkeep
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	secrets, err := s.state.ClusterSecrets()
+	secrets, err := s.cfg.State.ClusterSecrets()
 	if err != nil {
 		return fmt.Errorf("read cluster secrets: %w", err)
 	}
@@ -73,7 +73,7 @@ func (s *Service) Maintain(ctx context.Context) error {
 	if _, err := s.rotateSigningKey(ctx, nil); err != nil {
 		return fmt.Errorf("rotate signing key: %w", err)
 	}
-	if now := s.clock(); !now.Before(u.prune) && s.cfg.ClockConfirmed() {
+	if now := s.cfg.Clock(); !now.Before(u.prune) && s.cfg.ClockConfirmed() {
 		more, err := s.pruneState(ctx, now)
 		if err != nil {
 			return fmt.Errorf("prune: %w", err)
@@ -82,13 +82,13 @@ func (s *Service) Maintain(ctx context.Context) error {
 			u.prune = now.Add(pruneEvery)
 		}
 	}
-	if err := s.pruneEnded(ctx, s.clock()); err != nil {
+	if err := s.pruneEnded(ctx, s.cfg.Clock()); err != nil {
 		return fmt.Errorf("erase ended keys: %w", err)
 	}
 	if err := s.cfg.RecordIssuers(ctx); err != nil {
 		return fmt.Errorf("note the issuers of identities: %w", err)
 	}
-	if err := s.reseal(ctx, s.clock()); err != nil {
+	if err := s.reseal(ctx, s.cfg.Clock()); err != nil {
 		return fmt.Errorf("re-encrypt secrets: %w", err)
 	}
 	return nil
@@ -97,7 +97,7 @@ func (s *Service) Maintain(ctx context.Context) error {
 // CheckSecrets makes this node encrypt under the cluster's key. It returns an error unless the node can decrypt the refresh
 // key, every signing key and every gossip key. It returns nil if the cluster has no secrets yet.
 func (s *Service) CheckSecrets() error {
-	secrets, err := s.state.ClusterSecrets()
+	secrets, err := s.cfg.State.ClusterSecrets()
 	if err != nil {
 		return fmt.Errorf("read cluster secrets: %w", err)
 	}
@@ -112,31 +112,31 @@ func (s *Service) CheckSecrets() error {
 
 // OpensSecrets returns state.ErrSecretsKey unless one of this node's keys decrypts secrets, which may come from a backup.
 func (s *Service) OpensSecrets(secrets *state.ClusterSecrets) error {
-	if text, err := s.sealer.Open(checkPurpose, secrets.SealedCheck); err != nil || string(text) != checkText {
+	if text, err := s.cfg.Sealer.Open(checkPurpose, secrets.SealedCheck); err != nil || string(text) != checkText {
 		return state.ErrSecretsKey
 	}
 	return nil
 }
 
 func (s *Service) initCluster(ctx context.Context) error {
-	now := s.clock()
+	now := s.cfg.Clock()
 	root := make([]byte, credential.RefreshKeyLen)
 	rand.Read(root)
 	// If the cluster already has an id, the Cluster implementation puts it in place of this one.
 	secrets := state.ClusterSecrets{ClusterID: web.NewID("clu", now), BucketKey: make([]byte, bucketKeyLen)}
 	rand.Read(secrets.BucketKey)
 	var err error
-	if secrets.SealedRefreshKey, err = s.sealer.Seal(credential.RefreshKeyPurpose, root); err != nil {
+	if secrets.SealedRefreshKey, err = s.cfg.Sealer.Seal(credential.RefreshKeyPurpose, root); err != nil {
 		return fmt.Errorf("seal refresh key: %w", err)
 	}
-	if secrets.SealedCheck, err = s.sealer.Seal(checkPurpose, []byte(checkText)); err != nil {
+	if secrets.SealedCheck, err = s.cfg.Sealer.Seal(checkPurpose, []byte(checkText)); err != nil {
 		return fmt.Errorf("seal check: %w", err)
 	}
-	key, err := credential.GenerateSigningKey(s.sealer, s.cfg.Auth.SigningAlgorithm, now, now)
+	key, err := credential.GenerateSigningKey(s.cfg.Sealer, s.cfg.Auth.SigningAlgorithm, now, now)
 	if err != nil {
 		return err
 	}
-	_, err = s.cluster.Propose(ctx, state.InitCluster{Secrets: secrets, SigningKey: key})
+	_, err = s.cfg.Cluster.Propose(ctx, state.InitCluster{Secrets: secrets, SigningKey: key})
 	if replica.RefusedWith(err, state.CodeConflict) {
 		return nil // another leader was first
 	}
@@ -158,8 +158,8 @@ func (s *Service) nextAlgorithm(newest string) (algorithm string, changed bool) 
 // rotateSigningKey adds a key if the newest is too old, its algorithm is not the configured one, or an operator asks. It
 // returns the new key, or nil if no rotation was due. An obstacle is an error only if an operator asks.
 func (s *Service) rotateSigningKey(ctx context.Context, asked *Operator) (*state.SigningKey, error) {
-	now := s.clock()
-	keys, verifying, err := s.credentials.Tokens().SigningKeys(now)
+	now := s.cfg.Clock()
+	keys, verifying, err := s.cfg.Credentials.Tokens().SigningKeys(now)
 	if err != nil {
 		return nil, err
 	}
@@ -189,7 +189,7 @@ func (s *Service) rotateSigningKey(ctx context.Context, asked *Operator) (*state
 		return nil, errSigningKeys
 	}
 	signsFrom := now.Add(KeyLead)
-	key, err := credential.GenerateSigningKey(s.sealer, algorithm, now, signsFrom)
+	key, err := credential.GenerateSigningKey(s.cfg.Sealer, algorithm, now, signsFrom)
 	if err != nil {
 		return nil, err
 	}
@@ -198,7 +198,7 @@ func (s *Service) rotateSigningKey(ctx context.Context, asked *Operator) (*state
 	if asked != nil {
 		event = asked.event(now, "signing_key.rotated", "", replica.KindSigningKey, key.ID, "algorithm", key.Algorithm)
 	}
-	_, err = s.cluster.Propose(ctx, state.PutSigningKey{
+	_, err = s.cfg.Cluster.Propose(ctx, state.PutSigningKey{
 		Key: key, PreviousID: newest.ID, PreviousVerifiesTo: signsFrom.Add(s.cfg.Auth.TokenTTL + keyMargin).UnixMilli(),
 		Audit: []state.AuditEvent{event},
 	})
@@ -222,7 +222,7 @@ func (s *Service) pruneState(ctx context.Context, now time.Time) (more bool, err
 	if keep := s.cfg.Auth.AuditRetention; keep > 0 {
 		cmd.AuditBefore = now.Add(-keep).UnixMilli()
 	}
-	res, err := s.cluster.Propose(ctx, cmd)
+	res, err := s.cfg.Cluster.Propose(ctx, cmd)
 	return res.Count >= pruneMax, err
 }
 
@@ -242,7 +242,7 @@ func (s *Service) pruneEnded(ctx context.Context, now time.Time) error {
 	if confirmed {
 		cmd.Before = now.Add(-endedKeep).UnixMilli()
 	}
-	res, err := s.cluster.Propose(ctx, cmd)
+	res, err := s.cfg.Cluster.Propose(ctx, cmd)
 	if err != nil {
 		return err
 	}

@@ -25,7 +25,7 @@ func (s *Service) FindOrganization(id string) (Organization, error) {
 		if !web.PlainID(id) {
 			return nil, nil
 		}
-		return organization.Read(s.state, id)
+		return organization.Read(s.cfg.State, id)
 	})
 	switch {
 	case errors.Is(err, ErrNoSubject):
@@ -42,11 +42,11 @@ func (s *Service) ListMembers(organizationID string, query func(name string) str
 		return Page[Member]{}, err
 	}
 	read := func(after string, limit int) ([]state.Membership, error) {
-		return s.state.MembersOf(organizationID, after, limit)
+		return s.cfg.State.MembersOf(organizationID, after, limit)
 	}
 	return listForOperator(s, "members", organizationID, query, read, func(m *state.Membership) string { return m.UserID },
 		func(m *state.Membership) []string { return []string{m.UserID} },
-		func(m *state.Membership) (Member, error) { return showMember(s.state, m) })
+		func(m *state.Membership) (Member, error) { return showMember(s.cfg.State, m) })
 }
 
 func showMember(from replica.State, m *state.Membership) (Member, error) {

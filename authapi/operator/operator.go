@@ -68,17 +68,7 @@ type Config struct {
 
 // Service carries out the operators' commands and the leader's upkeep. It is safe for concurrent use.
 type Service struct {
-	cfg         Config
-	state       replica.State
-	cluster     *replica.Client
-	limits      policy.Limits
-	settings    policy.InForce
-	sealer      credential.Sealer
-	credentials *credential.Store
-	passwords   *password.Hasher
-	accounts    *account.Service
-	acceptor    *conn.Acceptor
-	clock       replica.Clock
+	cfg Config
 
 	upkeep    upkeep
 	resealing resealing
@@ -86,9 +76,5 @@ type Service struct {
 
 // New returns the Service for cfg. It starts no goroutines.
 func New(cfg Config) *Service {
-	return &Service{
-		cfg: cfg, state: cfg.State, cluster: cfg.Cluster, limits: cfg.Limits,
-		settings: cfg.Settings, sealer: cfg.Sealer, credentials: cfg.Credentials, passwords: cfg.Passwords,
-		accounts: cfg.Accounts, acceptor: cfg.Acceptor, clock: cfg.Clock,
-	}
+	return &Service{cfg: cfg}
 }

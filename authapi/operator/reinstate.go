@@ -117,7 +117,7 @@ func (s *Service) ReinstateKeys(ctx context.Context, by Operator, organizationID
 	}
 	for i, id := range run.keys {
 		delete(left, id)
-		key, err := r.state.Key(id) // only now, because a key may come before its maker
+		key, err := r.cfg.State.Key(id) // only now, because a key may come before its maker
 		switch {
 		case err != nil:
 			return done, err
@@ -168,7 +168,7 @@ func (r repair) reinstate(ctx context.Context, organizationID string, cmd state.
 		for _, id := range cmd.KeyIDs {
 			cmd.Audit = append(cmd.Audit, r.audit("api_key.reinstated", organizationID, replica.KindKey, id)...)
 		}
-		result, err := r.cluster.Propose(ctx, cmd)
+		result, err := r.cfg.Cluster.Propose(ctx, cmd)
 		if err != nil {
 			return nil, operatorError(err)
 		}
@@ -190,7 +190,7 @@ func explainLeft(causes map[string]state.Cause) []LeftKey {
 
 // undoableSince returns the log's time at which a key was revoked or its run started, or 0 if that cannot be undone.
 func (s *Service) undoableSince(key *state.APIKey) (int64, error) {
-	revocation, err := s.state.Revocation(key.OrganizationID, key.ID)
+	revocation, err := s.cfg.State.Revocation(key.OrganizationID, key.ID)
 	if revocation == nil || !revocation.Cause.Undoable() {
 		return 0, err
 	}

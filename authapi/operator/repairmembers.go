@@ -51,7 +51,7 @@ func (r repair) member(organizationID, name string) (*state.Membership, error) {
 	if err != nil {
 		return nil, err
 	}
-	m, err := r.state.Membership(organizationID, user.ID)
+	m, err := r.cfg.State.Membership(organizationID, user.ID)
 	if err == nil && m == nil {
 		return nil, web.NewProblem(http.StatusNotFound, state.CodeNotFound, "the user is not a member of this organization: see `sluice member list`")
 	}
@@ -75,7 +75,7 @@ func (s *Service) AddMember(ctx context.Context, by Operator, organizationID, na
 	if err != nil {
 		return Member{}, err
 	}
-	return showMember(r.state, &m)
+	return showMember(r.cfg.State, &m)
 }
 
 // SetRole gives a member another role.
@@ -96,7 +96,7 @@ func (s *Service) SetRole(ctx context.Context, by Operator, organizationID, name
 		return Member{}, err
 	}
 	m.Role = role
-	return showMember(r.state, m)
+	return showMember(r.cfg.State, m)
 }
 
 // RemoveMember ends a membership.
@@ -140,7 +140,7 @@ func (s *Service) TransferOrganization(ctx context.Context, by Operator, id, nam
 // ownersOf returns the ids of the users who own an organization.
 func (r repair) ownersOf(organizationID string) (ids []string, err error) {
 	const maxMembers = 1000
-	members, err := r.state.MembersOf(organizationID, "", maxMembers)
+	members, err := r.cfg.State.MembersOf(organizationID, "", maxMembers)
 	for _, m := range members {
 		if m.Role == state.RoleOwner {
 			ids = append(ids, m.UserID)
@@ -159,7 +159,7 @@ func (s *Service) ListInvitations(organizationID string, query func(name string)
 		return page, err
 	}
 	read := func(after string, limit int) ([]state.Invitation, error) {
-		return s.state.InvitationsTo(organizationID, after, limit)
+		return s.cfg.State.InvitationsTo(organizationID, after, limit)
 	}
 	found, err := listForOperator(s, "invitations", organizationID, query, read, func(i *state.Invitation) string { return i.Invitee() },
 		func(i *state.Invitation) []string { return []string{i.UserID, i.Email} },
@@ -168,7 +168,7 @@ func (s *Service) ListInvitations(organizationID string, query func(name string)
 		return page, err
 	}
 	page.NextCursor = found.NextCursor
-	page.Data, err = organization.ShowInvitations(s.state, found.Data, s.clock(), withEnded)
+	page.Data, err = organization.ShowInvitations(s.cfg.State, found.Data, s.cfg.Clock(), withEnded)
 	return page, err
 }
 
@@ -195,7 +195,7 @@ func (r repair) invitation(organizationID, name string) (*state.Invitation, erro
 		return nil, err
 	}
 	if email, ok := web.NormalEmail(name); ok {
-		if i, err := r.state.Invitation(organizationID, state.AddressID(email)); i != nil || err != nil {
+		if i, err := r.cfg.State.Invitation(organizationID, state.AddressID(email)); i != nil || err != nil {
 			return i, err
 		}
 	}
@@ -203,5 +203,5 @@ func (r repair) invitation(organizationID, name string) (*state.Invitation, erro
 	if err != nil {
 		return nil, operatorError(err)
 	}
-	return r.state.Invitation(organizationID, user.ID)
+	return r.cfg.State.Invitation(organizationID, user.ID)
 }

@@ -19,10 +19,10 @@ type repair struct {
 
 // audit returns an event that names the operator.
 func (r repair) audit(name, organizationID, subjectType, subjectID string, detail ...string) []state.AuditEvent {
-	return []state.AuditEvent{r.by.event(r.clock(), name, organizationID, subjectType, subjectID, noted(r.note, detail...)...)}
+	return []state.AuditEvent{r.by.event(r.cfg.Clock(), name, organizationID, subjectType, subjectID, noted(r.note, detail...)...)}
 }
 
-func (r repair) now() int64 { return r.clock().UnixMilli() }
+func (r repair) now() int64 { return r.cfg.Clock().UnixMilli() }
 
 func (r repair) propose(ctx context.Context, cmd state.Command) error {
 	if err := checkNote(r.note); err != nil {
@@ -30,7 +30,7 @@ func (r repair) propose(ctx context.Context, cmd state.Command) error {
 	}
 	ctx, cancel := r.operatorContext(ctx)
 	defer cancel()
-	_, err := r.cluster.Propose(ctx, cmd)
+	_, err := r.cfg.Cluster.Propose(ctx, cmd)
 	return operatorError(err)
 }
 
@@ -40,7 +40,7 @@ func errConflict(detail string) error {
 
 // lookUpOrganization finds an organization that is about to be changed, even a deleted one.
 func (s *Service) lookUpOrganization(id string) (Organization, error) {
-	if err := s.cluster.CatchUpToWrite(); err != nil {
+	if err := s.cfg.Cluster.CatchUpToWrite(); err != nil {
 		return Organization{}, operatorError(err)
 	}
 	return s.FindOrganization(id)
@@ -53,7 +53,7 @@ func (s *Service) CreateOrganization(ctx context.Context, by Operator, name, not
 	if err != nil {
 		return Organization{}, err
 	}
-	org := state.Organization{ID: web.NewID(web.IDOrganization, r.clock()), Name: name, CreatedAt: r.now()}
+	org := state.Organization{ID: web.NewID(web.IDOrganization, r.cfg.Clock()), Name: name, CreatedAt: r.now()}
 	err = r.propose(ctx, state.CreateOrg{
 		Organization: org, Actor: &asOperator, Audit: r.audit("organization.created", org.ID, replica.KindOrganization, org.ID, "name", name),
 	})
@@ -116,7 +116,7 @@ func (s *Service) UpdateKeyIf(ctx context.Context, by Operator, name, tag string
 	if err != nil {
 		return Key{}, operatorError(err)
 	}
-	cmd, detail, err := organization.KeyUpdate(r.settings.Live(), r.clock(), key, req)
+	cmd, detail, err := organization.KeyUpdate(r.cfg.Settings.Live(), r.cfg.Clock(), key, req)
 	if err != nil {
 		return Key{}, err
 	}
@@ -131,7 +131,7 @@ func (s *Service) UpdateKeyIf(ctx context.Context, by Operator, name, tag string
 	if detail == nil {
 		return r.operatorKey(key)
 	}
-	descendants := organization.ReadDescendants(r.state, key, r.clock())
+	descendants := organization.ReadDescendants(r.cfg.State, key, r.cfg.Clock())
 	cmd.Actor = asOperator
 	cmd.Audit = r.audit("api_key.updated", key.OrganizationID, replica.KindKey, key.ID, detail...)
 	if tag != "" {
@@ -150,9 +150,9 @@ func (s *Service) UpdateKeyIf(ctx context.Context, by Operator, name, tag string
 
 // CountKeys sums up an organization's keys.
 func (s *Service) CountKeys(organizationID string) (organization.KeyStats, error) {
-	s.cluster.CatchUpToRead()
+	s.cfg.Cluster.CatchUpToRead()
 	if _, err := s.FindOrganization(organizationID); err != nil {
 		return organization.KeyStats{}, err
 	}
-	return organization.CountKeys(s.state, s.cfg.KeyUsage, organizationID, organization.KeyFilter{}, s.clock())
+	return organization.CountKeys(s.cfg.State, s.cfg.KeyUsage, organizationID, organization.KeyFilter{}, s.cfg.Clock())
 }

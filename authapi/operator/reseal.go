@@ -76,7 +76,7 @@ func (s *Service) Resealing() (r Resealing, ok bool) {
 	if p == nil {
 		return Resealing{}, false
 	}
-	secrets, err := s.state.ClusterSecrets()
+	secrets, err := s.cfg.State.ClusterSecrets()
 	if err != nil || secrets == nil || !bytes.Equal(p.check, secrets.SealedCheck) {
 		return Resealing{}, false
 	}
@@ -86,14 +86,14 @@ func (s *Service) Resealing() (r Resealing, ok bool) {
 // UseSecretsKey makes this node encrypt under the key of the cluster's secrets. Call it whenever they may have changed. It
 // returns state.ErrSecretsKey if this node does not hold that key.
 func (s *Service) UseSecretsKey() error {
-	secrets, err := s.state.ClusterSecrets()
+	secrets, err := s.cfg.State.ClusterSecrets()
 	if err != nil {
 		return fmt.Errorf("read cluster secrets: %w", err)
 	}
 	if secrets == nil {
 		return nil
 	}
-	if err := s.sealer.Use(checkPurpose, secrets.SealedCheck); err != nil {
+	if err := s.cfg.Sealer.Use(checkPurpose, secrets.SealedCheck); err != nil {
 		return state.ErrSecretsKey
 	}
 	return nil
@@ -104,7 +104,7 @@ func (s *Service) UseSecretsKey() error {
 func (s *Service) RotateSecretsKey(ctx context.Context, by Operator, name string, seal func(purpose string, plaintext []byte) ([]byte, error)) error {
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
-	secrets, err := s.state.ClusterSecrets()
+	secrets, err := s.cfg.State.ClusterSecrets()
 	if err != nil {
 		return err
 	}
@@ -115,8 +115,8 @@ func (s *Service) RotateSecretsKey(ctx context.Context, by Operator, name string
 	if err != nil {
 		return err
 	}
-	now := s.clock()
-	_, err = s.cluster.Propose(ctx, state.RotateSecretsKey{
+	now := s.cfg.Clock()
+	_, err = s.cfg.Cluster.Propose(ctx, state.RotateSecretsKey{
 		OldCheck: secrets.SealedCheck, NewCheck: check,
 		Audit: []state.AuditEvent{by.event(now, "secrets_key.rotated", "", replica.KindSecretsKey, name)},
 	})
@@ -132,7 +132,7 @@ func (s *Service) RotateSecretsKey(ctx context.Context, by Operator, name string
 // reseal does one round of re-encryption, continuing from the previous round.
 func (s *Service) reseal(ctx context.Context, now time.Time) error {
 	r := &s.resealing
-	secrets, err := s.state.ClusterSecrets()
+	secrets, err := s.cfg.State.ClusterSecrets()
 	if err != nil || secrets == nil {
 		return err
 	}
@@ -143,7 +143,7 @@ func (s *Service) reseal(ctx context.Context, now time.Time) error {
 		return nil
 	}
 	// If this node has not switched to the cluster's key, or does not hold it, the sealer still uses another key.
-	if fresh, err := s.sealer.Reseal(checkPurpose, secrets.SealedCheck); err != nil || fresh != nil {
+	if fresh, err := s.cfg.Sealer.Reseal(checkPurpose, secrets.SealedCheck); err != nil || fresh != nil {
 		return s.UseSecretsKey()
 	}
 	if !r.pass.begun {
@@ -156,7 +156,7 @@ func (s *Service) reseal(ctx context.Context, now time.Time) error {
 	// With a single key there is nothing to re-encrypt. Answers may be many, so check only once that the key opens them.
 	last := r.last.Load()
 	hadUnopenable := last != nil && last.Unopenable > 0
-	more := s.sealer.Keys() > 1 || !r.complete || hadUnopenable
+	more := s.cfg.Sealer.Keys() > 1 || !r.complete || hadUnopenable
 	end := time.Now().Add(resealSpan)
 	for more && time.Now().Before(end) && ctx.Err() == nil {
 		more, err = s.resealNext(ctx)
@@ -168,7 +168,7 @@ func (s *Service) reseal(ctx context.Context, now time.Time) error {
 		r.publish(now, true)
 		return nil
 	}
-	r.endPass(now, s.sealer.Keys())
+	r.endPass(now, s.cfg.Sealer.Keys())
 	return nil
 }
 
@@ -214,7 +214,7 @@ func (r *resealing) publish(now time.Time, running bool) {
 
 // resealKeys re-encrypts the refresh key, the signing keys and the gossip keys. They are few, so one command has room for all.
 func (s *Service) resealKeys(ctx context.Context, secrets *state.ClusterSecrets) error {
-	keys, err := s.state.SigningKeys()
+	keys, err := s.cfg.State.SigningKeys()
 	if err != nil {
 		return fmt.Errorf("read signing keys: %w", err)
 	}
@@ -223,7 +223,7 @@ func (s *Service) resealKeys(ctx context.Context, secrets *state.ClusterSecrets)
 	for _, key := range keys {
 		b.add(state.SealedSigningKey, []byte(key.ID), credential.SigningKeyPurpose(key.ID), key.SealedSecret)
 	}
-	keyring, err := s.state.GossipKeyring()
+	keyring, err := s.cfg.State.GossipKeyring()
 	if err != nil {
 		return fmt.Errorf("read keyring of gossip: %w", err)
 	}
@@ -237,7 +237,7 @@ func (s *Service) resealKeys(ctx context.Context, secrets *state.ClusterSecrets)
 
 // resealCertificates re-encrypts the keys of the listener's certificates, and of the accounts at their authorities.
 func (s *Service) resealCertificates(ctx context.Context) error {
-	list, err := s.state.Certificates()
+	list, err := s.cfg.State.Certificates()
 	if err != nil {
 		return fmt.Errorf("read certificates: %w", err)
 	}
@@ -261,7 +261,7 @@ func (s *Service) resealNext(ctx context.Context) (more bool, err error) {
 	if p.usersDone {
 		return s.resealAnswers(ctx)
 	}
-	users, err := s.state.Users(p.afterUser, resealPage)
+	users, err := s.cfg.State.Users(p.afterUser, resealPage)
 	if err != nil {
 		return false, fmt.Errorf("read users: %w", err)
 	}
@@ -283,7 +283,7 @@ func (s *Service) resealNext(ctx context.Context) (more bool, err error) {
 
 // resealAnswers re-encrypts one page of answers. It reports whether more pages may follow.
 func (s *Service) resealAnswers(ctx context.Context) (more bool, err error) {
-	page, err := s.state.Answers(s.resealing.pass.afterAnswer, resealPage)
+	page, err := s.cfg.State.Answers(s.resealing.pass.afterAnswer, resealPage)
 	if err != nil {
 		return false, fmt.Errorf("read stored responses: %w", err)
 	}
@@ -311,7 +311,7 @@ type resealBatch struct {
 // it does not overwrite a record that has changed meanwhile.
 func (b *resealBatch) add(kind uint8, id []byte, purpose string, sealed []byte) {
 	b.records++
-	fresh, err := b.s.sealer.Reseal(purpose, sealed)
+	fresh, err := b.s.cfg.Sealer.Reseal(purpose, sealed)
 	switch {
 	case err != nil:
 		b.unopenable++
@@ -335,7 +335,7 @@ func (b *resealBatch) makeRoom(ctx context.Context, size int) error {
 func (b *resealBatch) send(ctx context.Context) error {
 	r := &b.s.resealing
 	if len(b.cmd.Records) > 0 {
-		res, err := b.s.cluster.Propose(ctx, b.cmd)
+		res, err := b.s.cfg.Cluster.Propose(ctx, b.cmd)
 		if err != nil {
 			return fmt.Errorf("re-encrypt: %w", err)
 		}
@@ -355,25 +355,25 @@ func (b *resealBatch) send(ctx context.Context) error {
 // requests, and the gossip keys, which it needs to restart.
 func (s *Service) opensAllKeys(secrets *state.ClusterSecrets) error {
 	problems := []error{}
-	if _, err := s.sealer.Open(credential.RefreshKeyPurpose, secrets.SealedRefreshKey); err != nil {
+	if _, err := s.cfg.Sealer.Open(credential.RefreshKeyPurpose, secrets.SealedRefreshKey); err != nil {
 		problems = append(problems, errors.New("the refresh key is sealed under another one"))
 	}
-	keys, err := s.state.SigningKeys()
+	keys, err := s.cfg.State.SigningKeys()
 	if err != nil {
 		return fmt.Errorf("read signing keys: %w", err)
 	}
 	for _, key := range keys {
-		if _, err := s.sealer.Open(credential.SigningKeyPurpose(key.ID), key.SealedSecret); err != nil {
+		if _, err := s.cfg.Sealer.Open(credential.SigningKeyPurpose(key.ID), key.SealedSecret); err != nil {
 			problems = append(problems, fmt.Errorf("signing key %s is sealed under another one", key.ID))
 		}
 	}
-	keyring, err := s.state.GossipKeyring()
+	keyring, err := s.cfg.State.GossipKeyring()
 	if err != nil {
 		return fmt.Errorf("read keyring of gossip: %w", err)
 	}
 	if keyring != nil {
 		for _, key := range keyring.Keys {
-			if _, err := s.sealer.Open(state.GossipKeyPurpose(key.ID), key.Sealed); err != nil {
+			if _, err := s.cfg.Sealer.Open(state.GossipKeyPurpose(key.ID), key.Sealed); err != nil {
 				problems = append(problems, fmt.Errorf("the key of gossip %s is sealed under another one", key.ID))
 			}
 		}

@@ -37,10 +37,10 @@ func (s *Service) IssueResetCode(ctx context.Context, by Operator, name string) 
 	}
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
-	now := s.clock()
+	now := s.cfg.Clock()
 	code, issued := account.NewResetCode(user, now)
 	event := by.event(now, account.EventResetCodeIssued, user.PersonalOrg, replica.KindUser, user.ID)
-	if _, err := s.cluster.Propose(ctx, state.UseOnce{Once: issued, Audit: []state.AuditEvent{event}}); err != nil {
+	if _, err := s.cfg.Cluster.Propose(ctx, state.UseOnce{Once: issued, Audit: []state.AuditEvent{event}}); err != nil {
 		return ResetCode{}, operatorError(err)
 	}
 	return ResetCode{UserID: user.ID, Username: user.Username, Email: user.Email, Code: code, ExpiresAt: web.FormatTime(issued.ExpiresAt)}, nil

@@ -42,7 +42,7 @@ func (run revocationRun) stored() int64 {
 func (s *Service) startRun(ctx context.Context, organizationID string) (int64, error) {
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
-	result, err := s.cluster.Propose(ctx, state.StartRevocationRun{OrganizationID: organizationID})
+	result, err := s.cfg.Cluster.Propose(ctx, state.StartRevocationRun{OrganizationID: organizationID})
 	if replica.RefusedWith(err, state.CodeNotFound) {
 		return 0, nil
 	}
@@ -66,7 +66,7 @@ func (s *Service) chooseRun(organizationID string, since int64) (revocationRun, 
 
 // runsSince returns the runs that have started since a time, oldest first, and the causes of all revocations since then.
 func (s *Service) runsSince(organizationID string, since int64) ([]revocationRun, map[string]state.Cause, error) {
-	recorded, err := s.state.RevocationRuns(organizationID)
+	recorded, err := s.cfg.State.RevocationRuns(organizationID)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -76,7 +76,7 @@ func (s *Service) runsSince(organizationID string, since int64) ([]revocationRun
 	}
 	var older []state.Revocation
 	for after := ""; ; {
-		page, err := s.state.Revocations(organizationID, after, organization.KeyPage)
+		page, err := s.cfg.State.Revocations(organizationID, after, organization.KeyPage)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -147,7 +147,7 @@ func (s *Service) histories(organizationID string, revocations []state.Revocatio
 	byID := map[string]*keyHistory{}
 	filter := state.AuditFilter{OrganizationID: organizationID, Event: "api_key.*", Result: replica.ResultSuccess}
 	for _, r := range revocations {
-		key, err := s.state.Key(r.KeyID)
+		key, err := s.cfg.State.Key(r.KeyID)
 		if err != nil {
 			return nil, err
 		}
@@ -159,7 +159,7 @@ func (s *Service) histories(organizationID string, revocations []state.Revocatio
 	}
 	for before, more := "", len(keys) > 0; more; more = before != "" {
 		var events []state.AuditEvent
-		events, before, err = s.state.Audit(filter, before, organization.KeyPage)
+		events, before, err = s.cfg.State.Audit(filter, before, organization.KeyPage)
 		if err != nil {
 			return nil, err
 		}

@@ -18,7 +18,7 @@ type Storage struct {
 
 // erasing reports whether the leader has yet to erase something that an operator has deleted.
 func (s *Service) erasing() (bool, error) {
-	return s.state.Erasing()
+	return s.cfg.State.Erasing()
 }
 
 // FormatBytes returns a size as text for people.
@@ -37,17 +37,17 @@ func (s *Service) storageOf(org *state.Organization) (*Storage, error) {
 	if org.Seller {
 		return nil, nil
 	}
-	own, tenant, err := s.state.StoredBy(org)
+	own, tenant, err := s.cfg.State.StoredBy(org)
 	if err != nil {
 		return nil, err
 	}
-	room, err := s.state.MaxTenantBytes()
+	room, err := s.cfg.State.MaxTenantBytes()
 	return &Storage{Bytes: own.Stored.Bytes, AccountID: own.Tenant, AccountBytes: tenant.Bytes, MaxAccountBytes: room}, err
 }
 
 // storedParts returns the organizations that take room of a tenant, or of any for "". It reads the counts of all organizations.
 func (s *Service) storedParts(tenant string) (parts []state.OrgStored, err error) {
-	err = s.state.EachOrgStored(func(part state.OrgStored) {
+	err = s.cfg.State.EachOrgStored(func(part state.OrgStored) {
 		if part.Stored.Bytes > 0 && (tenant == "" || part.Tenant == tenant) {
 			parts = append(parts, part)
 		}
@@ -58,7 +58,7 @@ func (s *Service) storedParts(tenant string) (parts []state.OrgStored, err error
 // listLargest lists the organizations that take room, even deleted ones. It sorts by account first, because many small organizations
 // can make the largest account.
 func (s *Service) listLargest(query func(name string) string) (Page[Organization], error) {
-	s.cluster.CatchUpToRead()
+	s.cfg.Cluster.CatchUpToRead()
 	parts, err := s.storedParts("")
 	if err != nil {
 		return Page[Organization]{}, err
@@ -68,7 +68,7 @@ func (s *Service) listLargest(query func(name string) string) (Page[Organization
 		last := slices.IndexFunc(parts, func(part state.OrgStored) bool { return part.OrganizationID == after })
 		rest := parts[last+1:]
 		for _, part := range rest[:min(limit, len(rest))] {
-			org, err := s.state.Organization(part.OrganizationID)
+			org, err := s.cfg.State.Organization(part.OrganizationID)
 			if err != nil {
 				return nil, err
 			}

@@ -31,8 +31,8 @@ var (
 // "descriptor:DOMAIN:KEY=VALUE,…", "host:HOST", "header:NAME=VALUE" or "path:NAME=VALUE".
 // Errors: ErrSubject, ErrNoSubject, state.ErrUnavailable and those of the store.
 func (s *Service) Subject(text string) (policy.Subject, error) {
-	if set := s.settings.Live(); set.NamesValue(text) {
-		return set.ExplainValue(s.limits, text)
+	if set := s.cfg.Settings.Live(); set.NamesValue(text) {
+		return set.ExplainValue(s.cfg.Limits, text)
 	}
 	if parts := strings.SplitN(text, ":", 3); len(parts) == 3 && (parts[0] == "check" || parts[0] == "descriptor") {
 		return s.callersSubject(parts[0], parts[1], parts[2])
@@ -42,7 +42,7 @@ func (s *Service) Subject(text string) (policy.Subject, error) {
 	switch kind, _, _ := strings.Cut(text, "_"); {
 	case !web.PlainID(text):
 	case kind == web.IDKey:
-		k, err := foundHere(s, func() (*state.APIKey, error) { return s.state.Key(text) })
+		k, err := foundHere(s, func() (*state.APIKey, error) { return s.cfg.State.Key(text) })
 		if err != nil {
 			return policy.Subject{}, err
 		}
@@ -58,7 +58,7 @@ func (s *Service) Subject(text string) (policy.Subject, error) {
 			return s.userSubject(user.ID)
 		}
 		// The command line cannot tell an imported key by its form, so it sends the key itself.
-		if id, err := s.credentials.Identify([]byte(text), sha256.Sum256([]byte(text)), s.clock()); err == nil && id.Kind == credential.KindKey {
+		if id, err := s.cfg.Credentials.Identify([]byte(text), sha256.Sum256([]byte(text)), s.cfg.Clock()); err == nil && id.Kind == credential.KindKey {
 			return s.keySubject(&id.Key.Key)
 		}
 	}
@@ -67,10 +67,10 @@ func (s *Service) Subject(text string) (policy.Subject, error) {
 
 // callersSubject returns the subject of a check's key or a descriptor. Its ID leaves the key out, because resets are audited.
 func (s *Service) callersSubject(kind, owner, key string) (policy.Subject, error) {
-	set, limits := s.settings.Live(), s.limits
+	set, limits := s.cfg.Settings.Live(), s.cfg.Limits
 	out := policy.Subject{Kind: kind, ID: owner}
 	if kind == "check" {
-		of, err := policy.ReadTenant(limits, s.state, owner)
+		of, err := policy.ReadTenant(limits, s.cfg.State, owner)
 		if err != nil {
 			return out, err
 		}
@@ -97,7 +97,7 @@ func (s *Service) callersSubject(kind, owner, key string) (policy.Subject, error
 
 // SubjectByKey is like Subject for the API key whose secret has this SHA-256.
 func (s *Service) SubjectByKey(hash [32]byte) (policy.Subject, error) {
-	k, err := foundHere(s, func() (*state.APIKey, error) { return s.state.KeyByHash(hash) })
+	k, err := foundHere(s, func() (*state.APIKey, error) { return s.cfg.State.KeyByHash(hash) })
 	if err != nil {
 		return policy.Subject{}, err
 	}
@@ -108,7 +108,7 @@ func (s *Service) SubjectByKey(hash [32]byte) (policy.Subject, error) {
 // it answers from the local state.
 func foundHere[T any](s *Service, read func() (*T, error)) (*T, error) {
 	v, err := read()
-	if v == nil && err == nil && s.cluster.CatchUp() == nil {
+	if v == nil && err == nil && s.cfg.Cluster.CatchUp() == nil {
 		v, err = read()
 	}
 	if v == nil && err == nil {
@@ -118,16 +118,16 @@ func foundHere[T any](s *Service, read func() (*T, error)) (*T, error) {
 }
 
 func (s *Service) keySubject(k *state.APIKey) (policy.Subject, error) {
-	org, err := foundHere(s, func() (*state.Organization, error) { return s.state.Organization(k.OrganizationID) })
+	org, err := foundHere(s, func() (*state.Organization, error) { return s.cfg.State.Organization(k.OrganizationID) })
 	if err != nil {
 		return policy.Subject{}, err
 	}
-	a, err := organization.AccountOf(s.state, org, k.Owner, s.clock())
+	a, err := organization.AccountOf(s.cfg.State, org, k.Owner, s.cfg.Clock())
 	if err != nil {
 		return policy.Subject{}, err
 	}
 	out := policy.Subject{Kind: replica.KindKey, ID: k.ID, OrganizationID: k.OrganizationID}
-	states := organization.NewKeyStates(s.state, a.Now)
+	states := organization.NewKeyStates(s.cfg.State, a.Now)
 	makers, err := states.Makers(k)
 	if err != nil {
 		return policy.Subject{}, err
@@ -153,7 +153,7 @@ func (s *Service) keySubject(k *state.APIKey) (policy.Subject, error) {
 		}
 	}
 	out.Rejected = out.Note != ""
-	return s.settings.Live().ExplainKey(s.limits, out, k, a)
+	return s.cfg.Settings.Live().ExplainKey(s.cfg.Limits, out, k, a)
 }
 
 const noteOwnerDisabled = "the owner is disabled, so every request with its keys gets a 403"
@@ -172,19 +172,19 @@ func noteUserDisabled(userID string, org *state.Organization) string {
 
 // ownerSubject returns the subject of an owner that has a record or a key, or that is a self-service organization.
 func (s *Service) ownerSubject(organizationID, owner string) (policy.Subject, error) {
-	filter, wrong := organization.ReadKeyFilter(s.settings.Live(), func(name string) string { return map[string]string{"owner": owner}[name] })
+	filter, wrong := organization.ReadKeyFilter(s.cfg.Settings.Live(), func(name string) string { return map[string]string{"owner": owner}[name] })
 	if wrong != nil || owner == "" || !web.PlainID(organizationID) {
 		return policy.Subject{}, ErrSubject
 	}
 	if owner == organizationID {
-		if org, _ := s.state.Organization(owner); org != nil && s.settings.Live().IsSelfService(org) {
+		if org, _ := s.cfg.State.Organization(owner); org != nil && s.cfg.Settings.Live().IsSelfService(org) {
 			return OwnerSubject(s, organizationID, owner)
 		}
 	}
-	record, err := replica.OwnerOf(s.state, organizationID, owner)
+	record, err := replica.OwnerOf(s.cfg.State, organizationID, owner)
 	for after, known := "", record != nil; !known && err == nil; {
 		var keys []state.APIKey
-		if keys, err = filter.Candidates(s.state, organizationID, after, 1); len(keys) == 0 {
+		if keys, err = filter.Candidates(s.cfg.State, organizationID, after, 1); len(keys) == 0 {
 			return policy.Subject{}, cmp.Or(err, ErrNoSubject)
 		}
 		after, known = keys[0].ID, keys[0].Owner == owner
@@ -197,11 +197,11 @@ func (s *Service) ownerSubject(organizationID, owner string) (policy.Subject, er
 
 // OwnerSubject is like [Service.Subject] for an owner, even if it has neither a record nor a key any more.
 func OwnerSubject(s *Service, organizationID, owner string) (policy.Subject, error) {
-	org, err := foundHere(s, func() (*state.Organization, error) { return organization.Read(s.state, organizationID) })
+	org, err := foundHere(s, func() (*state.Organization, error) { return organization.Read(s.cfg.State, organizationID) })
 	if err != nil {
 		return policy.Subject{}, err
 	}
-	a, err := organization.AccountOf(s.state, org, owner, s.clock())
+	a, err := organization.AccountOf(s.cfg.State, org, owner, s.cfg.Clock())
 	if err != nil {
 		return policy.Subject{}, err
 	}
@@ -212,11 +212,11 @@ func OwnerSubject(s *Service, organizationID, owner string) (policy.Subject, err
 	case a.Owner != nil && a.Owner.Disabled:
 		out.Note, out.Rejected = noteOwnerDisabled, true
 	}
-	return s.settings.Live().ExplainOwner(s.limits, out, a, owner)
+	return s.cfg.Settings.Live().ExplainOwner(s.cfg.Limits, out, a, owner)
 }
 
 func (s *Service) userSubject(id string) (policy.Subject, error) {
-	user, err := foundHere(s, func() (*state.User, error) { return s.state.User(id) })
+	user, err := foundHere(s, func() (*state.User, error) { return s.cfg.State.User(id) })
 	if err != nil {
 		return policy.Subject{}, err
 	}
@@ -224,18 +224,18 @@ func (s *Service) userSubject(id string) (policy.Subject, error) {
 	if user.DeletedAt != 0 || user.DisabledAt != 0 {
 		out.Note, out.Rejected = "the account is closed, so every request with its tokens gets a 401", true
 	}
-	org, err := s.state.Organization(user.PersonalOrg)
+	org, err := s.cfg.State.Organization(user.PersonalOrg)
 	if err != nil {
 		return policy.Subject{}, err
 	}
 	if !out.Rejected && org != nil && org.DisabledAt != 0 { // sessions in other organizations still pass
 		out.Note = "in the user's personal organization: " + noteOrganizationDisabled(org)
 	}
-	return s.settings.Live().ExplainUser(s.limits, out, s.state, user, policy.Account{Organization: org, Now: s.clock()})
+	return s.cfg.Settings.Live().ExplainUser(s.cfg.Limits, out, s.cfg.State, user, policy.Account{Organization: org, Now: s.cfg.Clock()})
 }
 
 func (s *Service) organizationSubject(id string) (policy.Subject, error) {
-	org, err := foundHere(s, func() (*state.Organization, error) { return organization.Read(s.state, id) })
+	org, err := foundHere(s, func() (*state.Organization, error) { return organization.Read(s.cfg.State, id) })
 	if err != nil {
 		return policy.Subject{}, err
 	}
@@ -246,11 +246,11 @@ func (s *Service) organizationSubject(id string) (policy.Subject, error) {
 	case org.DisabledAt != 0:
 		out.Note, out.Rejected = noteOrganizationDisabled(org), true
 	}
-	return s.settings.Live().ExplainOrganization(s.limits, out, policy.Account{Organization: org, Now: s.clock()})
+	return s.cfg.Settings.Live().ExplainOrganization(s.cfg.Limits, out, policy.Account{Organization: org, Now: s.cfg.Clock()})
 }
 
 func (s *Service) addressSubject(text string) (policy.Subject, error) {
-	set := s.settings.Live()
+	set := s.cfg.Settings.Live()
 	addr, err := netip.ParseAddr(text)
 	if err != nil {
 		prefix, err := netip.ParsePrefix(text)
@@ -262,14 +262,14 @@ func (s *Service) addressSubject(text string) (policy.Subject, error) {
 	if addr.Zone() != "" {
 		return policy.Subject{}, ErrSubject
 	}
-	addr = s.acceptor.Untranslated(addr.Unmap())
+	addr = s.cfg.Acceptor.Untranslated(addr.Unmap())
 	out := policy.Subject{Kind: "address", ID: addr.String()}
 	if addr.Is6() {
 		out.ID = web.ClientNetwork(addr, set.IPv6Prefix()).String()
 	}
-	out, err = set.ExplainAddress(s.limits, out, addr)
+	out, err = set.ExplainAddress(s.cfg.Limits, out, addr)
 	// Users can read this note, so it has neither the block's network nor the operator's reason.
-	if s.state.Blocked(addr, s.clock().UnixMilli()) {
+	if s.cfg.State.Blocked(addr, s.cfg.Clock().UnixMilli()) {
 		out.Note, out.Rejected = "an operator has blocked "+addr.String()+", so every request from it gets a 403", true
 	}
 	return out, err
@@ -285,7 +285,7 @@ func (s *Service) ResetLimits(ctx context.Context, subject policy.Subject) error
 // ResetLimitsBy is like ResetLimits and names the operator in the audit log.
 func (s *Service) ResetLimitsBy(ctx context.Context, by Operator, subject policy.Subject) error {
 	for buckets := range slices.Chunk(subject.Buckets, replica.MaxResets) {
-		now := s.clock()
+		now := s.cfg.Clock()
 		cmd := state.ResetBucket{At: now.UnixMilli()}
 		var names []string
 		for _, b := range buckets {
@@ -297,7 +297,7 @@ func (s *Service) ResetLimitsBy(ctx context.Context, by Operator, subject policy
 		}
 		cmd.Audit = []state.AuditEvent{by.event(now, "limit.reset", subject.OrganizationID, subject.Kind, subject.ID,
 			"policies", strings.Join(names, ", "), "node", s.cfg.NodeID)}
-		result, err := s.cluster.Propose(ctx, cmd)
+		result, err := s.cfg.Cluster.Propose(ctx, cmd)
 		if err == nil && result.Outcome == state.OutcomeNoRoom {
 			err = &state.Refusal{Code: state.CodeTooManyResets}
 		}

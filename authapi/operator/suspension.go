@@ -57,7 +57,7 @@ func (s *Service) DisableOrganization(ctx context.Context, by Operator, id strin
 				return Suspension{}, err
 			}
 		}
-		members, err := s.state.MembersOf(org.ID, "", maxCountedMembers)
+		members, err := s.cfg.State.MembersOf(org.ID, "", maxCountedMembers)
 		Warn(ctx, s.otherOrganizationsWarning(org.ID, members)...)
 		Warn(ctx, s.returnWarning(org.ID, members)...)
 		stops := Stops{Members: len(members), Complete: err == nil}
@@ -84,11 +84,11 @@ func (s *Service) setDisabled(ctx context.Context, by Operator, id string, disab
 	if disabled {
 		name = "organization.disabled"
 	}
-	event := by.event(s.clock(), name, id, replica.KindOrganization, id, noted(note)...)
-	if _, err := s.cluster.Propose(ctx, state.SetOrgTerms{OrganizationID: id, Disabled: &disabled, Audit: []state.AuditEvent{event}}); err != nil {
+	event := by.event(s.cfg.Clock(), name, id, replica.KindOrganization, id, noted(note)...)
+	if _, err := s.cfg.Cluster.Propose(ctx, state.SetOrgTerms{OrganizationID: id, Disabled: &disabled, Audit: []state.AuditEvent{event}}); err != nil {
 		return nil, err
 	}
-	org, err := s.state.Organization(id)
+	org, err := s.cfg.State.Organization(id)
 	if org == nil && err == nil {
 		err = errNoSuchOrganization()
 	}
@@ -117,10 +117,10 @@ func (s *Service) countStops(org *state.Organization, stops *Stops) {
 }
 
 func (s *Service) countKeys(org string, stops *Stops) (complete bool) {
-	now := s.clock()
-	states, after := organization.NewKeyStates(s.state, now), ""
+	now := s.cfg.Clock()
+	states, after := organization.NewKeyStates(s.cfg.State, now), ""
 	for read := 0; read < organization.MaxKeysScanned; read += organization.KeyPage {
-		page, err := s.state.Keys(org, after, organization.KeyPage)
+		page, err := s.cfg.State.Keys(org, after, organization.KeyPage)
 		if err != nil {
 			return false
 		}
@@ -142,7 +142,7 @@ func (s *Service) countKeys(org string, stops *Stops) (complete bool) {
 }
 
 func (s *Service) countCustomers(org string, stops *Stops) (complete bool) {
-	_, next, err := s.state.Owners(org, "", 1, maxCountedOwners, func(*state.Owner) bool {
+	_, next, err := s.cfg.State.Owners(org, "", 1, maxCountedOwners, func(*state.Owner) bool {
 		stops.Customers++
 		return false // a match would be read in full
 	})
@@ -151,7 +151,7 @@ func (s *Service) countCustomers(org string, stops *Stops) (complete bool) {
 
 func (s *Service) countHolds(org string, stops *Stops) (complete bool) {
 	read, all := 0, []byte{quota.HoldPrefix}
-	err := s.state.EachQuota(all, all, func(_, value []byte) (bool, error) {
+	err := s.cfg.State.EachQuota(all, all, func(_, value []byte) (bool, error) {
 		h, err := quota.Decode[quota.Hold](value)
 		if err == nil && h.Organization == org && h.End == quota.Done {
 			stops.OpenHolds++
@@ -164,7 +164,7 @@ func (s *Service) countHolds(org string, stops *Stops) (complete bool) {
 
 // otherOrganizationsWarning names the organizations through which the members of a disabled one still get in.
 func (s *Service) otherOrganizationsWarning(org string, members []state.Membership) []string {
-	set := s.settings.Live()
+	set := s.cfg.Settings.Live()
 	var ids []string
 	read := 0
 	for _, m := range members {
@@ -194,17 +194,17 @@ func (s *Service) otherOrganizationsWarning(org string, members []state.Membersh
 
 // usableMemberships returns the memberships of a user who can sign in. An error only loses a warning, so it returns none then.
 func (s *Service) usableMemberships(userID string) []state.Membership {
-	user, err := s.state.User(userID)
+	user, err := s.cfg.State.User(userID)
 	if err != nil || user == nil || user.DisabledAt != 0 {
 		return nil
 	}
-	memberships, _ := s.state.MembershipsOf(userID)
+	memberships, _ := s.cfg.State.MembershipsOf(userID)
 	return memberships
 }
 
 // getsIn reports whether a member's session passes a route that needs a credential. Without routes, that is a check without a scope.
 func (s *Service) getsIn(set *policy.Set, m state.Membership) bool {
-	org, err := s.state.Organization(m.OrganizationID)
+	org, err := s.cfg.State.Organization(m.OrganizationID)
 	if err != nil || org == nil || org.DisabledAt != 0 {
 		return false
 	}
@@ -219,7 +219,7 @@ func (s *Service) getsIn(set *policy.Set, m state.Membership) bool {
 
 // returnWarning says so if a member of a disabled organization could get in again through a new one.
 func (s *Service) returnWarning(org string, members []state.Membership) []string {
-	set := s.settings.Live()
+	set := s.cfg.Settings.Live()
 	routes := guardedRoutesOf(set, &policy.Holder{Plan: policy.PlanNone, Role: state.RoleOwner, SelfService: true})
 	if routes == nil {
 		return nil
@@ -229,7 +229,7 @@ func (s *Service) returnWarning(org string, members []state.Membership) []string
 	if slices.ContainsFunc(members, s.canCreateOrganization) {
 		cures = append(cures, "run `sluice user disable` for each member")
 	}
-	if len(members) > 0 && s.accounts.MayRegister() == nil {
+	if len(members) > 0 && s.cfg.Accounts.MayRegister() == nil {
 		cures = append(cures, `set auth.registration = "closed"`)
 	}
 	if cures == nil {
@@ -242,7 +242,7 @@ func (s *Service) returnWarning(org string, members []state.Membership) []string
 // canCreateOrganization reports whether a member can sign in to another organization. Only such a session can create one.
 func (s *Service) canCreateOrganization(m state.Membership) bool {
 	return slices.ContainsFunc(s.usableMemberships(m.UserID), func(other state.Membership) bool {
-		disabled, _ := replica.OrganizationDisabled(s.state, other.OrganizationID)
+		disabled, _ := replica.OrganizationDisabled(s.cfg.State, other.OrganizationID)
 		return other.OrganizationID != m.OrganizationID && !disabled
 	})
 }

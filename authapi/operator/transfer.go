@@ -42,8 +42,8 @@ func (s *Service) Importer(by Operator) Importer { return Importer{s, by} }
 func (m Importer) Import(ctx context.Context, r io.Reader, firstLine int, dryRun bool) (ImportReport, error) {
 	s, by := m.s, m.by
 	importer := transfer.Importer{
-		State: s.state, Cluster: s.cluster, Settings: s.settings, Sealer: s.sealer, Passwords: s.passwords, Accounts: s.accounts,
-		Owners: s.cfg.Owners, Clock: s.clock, Auth: s.cfg.Auth,
+		State: s.cfg.State, Cluster: s.cfg.Cluster, Settings: s.cfg.Settings, Sealer: s.cfg.Sealer, Passwords: s.cfg.Passwords, Accounts: s.cfg.Accounts,
+		Owners: s.cfg.Owners, Clock: s.cfg.Clock, Auth: s.cfg.Auth,
 		Event: by.event, CatchUpOnLocked: s.catchUpOnLocked, WithoutActor: withoutActor,
 		Warn: Warn, UnlistedAdvice: unlistedAdvice,
 		WithOrganization: func(ctx context.Context, id string) (context.Context, error) { return s.withOrganization(ctx, by, id) },

@@ -14,7 +14,7 @@ type warningsKey struct{}
 
 // WithWarnings returns a context in which changes of the cluster of s pass their warnings to fn.
 func WithWarnings(ctx context.Context, s *Service, fn func(warning string)) context.Context {
-	source := consequence.Source{State: s.state, Settings: s.settings, Clock: s.clock, Limits: s.limits, AllKeys: true}
+	source := consequence.Source{State: s.cfg.State, Settings: s.cfg.Settings, Clock: s.cfg.Clock, Limits: s.cfg.Limits, AllKeys: true}
 	return replica.WithWatcher(context.WithValue(ctx, warningsKey{}, fn), source.Watch(nil, fn))
 }
 

@@ -48,7 +48,7 @@ import (
 )
 
 // Access returns the server's access control.
-func (a *Server) Access() *adminhttp.Access { return a.access }
+func (a *Server) Access() *adminhttp.Access { return a.cfg.Access }
 
 // Serve answers calls on ln until the server is closed. secure is nil for plain HTTP.
 func (a *Server) Serve(ln net.Listener, secure *tls.Config) {
@@ -102,32 +102,9 @@ type Config struct {
 // The probes and the metrics need no authentication and reveal no secret. For the rest see [adminhttp.Access].
 // It listens on loopback unless configured otherwise.
 type Server struct {
-	self         string
-	cfg          config.Config
-	log          *slog.Logger
-	clock        func() time.Time
-	fsm          *raftfsm.FSM
-	network      *peer.Network
-	gossip       *gossip.Gossip
-	keyring      *gossip.Keyring
-	replica      *consensus.Replica
-	membership   *membership.Membership
-	departure    *departure.Departure
-	rotation     *rotation.Rotation
-	settings     *settings.Live
-	editor       *settings.Editor
-	backups      *backup.Service
-	access       *adminhttp.Access
-	inquiry      *Inquiry
-	crowding     *crowding.Service
-	webhooks     *webhook.Service
-	blocks       *Blocks
-	diagnosis    *diagnosis.Collector
-	status       *status.Collector
-	console      consoleConfig
-	api          *authapi.Server
-	clusterID    func() string
-	writeMetrics func(io.Writer)
+	cfg     Config
+	status  *status.Collector
+	console consoleConfig
 
 	http      *http.Server
 	importing *wait.Slots // accounts, by operators
@@ -136,13 +113,7 @@ type Server struct {
 
 // New returns a server that does not listen yet.
 func New(c Config) *Server {
-	a := &Server{
-		self: c.Self, cfg: c.Node, log: c.Log, clock: c.Clock, fsm: c.FSM, network: c.Network, gossip: c.Gossip,
-		keyring: c.Keyring, replica: c.Replica, membership: c.Membership, departure: c.Departure, rotation: c.Rotation,
-		settings: c.Settings, editor: c.Editor, backups: c.Backups, access: c.Access, api: c.API, clusterID: c.ClusterID,
-		writeMetrics: c.WriteMetrics, inquiry: c.Inquiry,
-		diagnosis: c.Diagnosis, crowding: c.Crowding, webhooks: c.Webhooks, blocks: c.Blocks,
-	}
+	a := &Server{cfg: c}
 	a.status = status.New(status.Config{
 		Self: c.Self, Node: c.Node, Log: c.Log, Clock: c.Clock, FSM: c.FSM, Gossip: c.Gossip, Replica: c.Replica, Membership: c.Membership,
 		Rotation: c.Rotation, Settings: c.Settings, Rates: c.Inquiry.rates, Crowding: c.Crowding, Webhooks: c.Webhooks,
@@ -154,14 +125,14 @@ func New(c Config) *Server {
 	}
 	a.importing = wait.NewSlots(maxImports)
 	a.http = &http.Server{
-		Handler:           adminhttp.NewMux(a.access, a.log, a.routes()),
+		Handler:           adminhttp.NewMux(a.cfg.Access, a.cfg.Log, a.routes()),
 		ConnContext:       adminhttp.ConnContext,
 		ReadHeaderTimeout: 5 * time.Second,
 		ReadTimeout:       5 * time.Second,
 		WriteTimeout:      adminhttp.WriteTimeout,
 		IdleTimeout:       authapi.DefaultIdleTimeout,
 		MaxHeaderBytes:    8 << 10,
-		ErrorLog:          logging.NewLineLogger(a.log.With("component", "admin")),
+		ErrorLog:          logging.NewLineLogger(a.cfg.Log.With("component", "admin")),
 	}
 	return a
 }
@@ -169,7 +140,7 @@ func New(c Config) *Server {
 func (a *Server) readyz(w http.ResponseWriter, r *http.Request) error {
 	query := r.URL.Query()
 	query.Set("verbose", "") // an operator asks
-	status, text := a.api.Readyz(query.Has)
+	status, text := a.cfg.API.Readyz(query.Has)
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(status)

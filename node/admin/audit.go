@@ -24,11 +24,11 @@ const downloadAuditTimeout = 2 * time.Second
 func (a *Server) auditDownload(r *http.Request, event state.AuditEvent) {
 	by := adminhttp.Operator(r)
 	event.ActorID, event.IP = by.Name, by.Address
-	log := a.log.With("component", "admin", "event", event.Event, "operator", by.Name, "address", by.Address)
+	log := a.cfg.Log.With("component", "admin", "event", event.Event, "operator", by.Name, "address", by.Address)
 	log.Info("an operator downloads data")
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), downloadAuditTimeout)
 	defer cancel()
-	if _, err := a.replica.Propose(ctx, consensus.NewRequestID(), state.AppendAudit{Events: []state.AuditEvent{event}}); err != nil {
+	if _, err := a.cfg.Replica.Propose(ctx, consensus.NewRequestID(), state.AppendAudit{Events: []state.AuditEvent{event}}); err != nil {
 		log.Warn("an operator's act is not in the audit log", "error", err)
 	}
 }
@@ -36,7 +36,7 @@ func (a *Server) auditDownload(r *http.Request, event state.AuditEvent) {
 // auditLog adds the refused requests that the nodes remember to the first page, if the query names a request.
 func (a *Server) auditLog(r *http.Request) (operator.AuditPage, error) {
 	query := r.URL.Query()
-	page, err := a.api.Operator.AuditLog(query.Get)
+	page, err := a.cfg.API.Operator.AuditLog(query.Get)
 	if id := query.Get("request_id"); err == nil && id != "" && query.Get("cursor") == "" {
 		page.Data = append(a.refused(r.Context(), id), page.Data...)
 	}
@@ -47,20 +47,20 @@ func (a *Server) auditLog(r *http.Request) (operator.AuditPage, error) {
 func (a *Server) refused(ctx context.Context, id string) []replica.AuditEntry {
 	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
-	members := a.membership.Members()
+	members := a.cfg.Membership.Members()
 	replies := make([]settings.ExplainReply, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {
 		wg.Go(func() {
 			req := settings.ExplainRequest{RequestID: id}
 			var err error
-			if m.ID == a.self {
-				replies[i], err = a.settings.Explain(req)
+			if m.ID == a.cfg.Self {
+				replies[i], err = a.cfg.Settings.Explain(req)
 			} else {
-				replies[i], err = settings.CallExplain(ctx, a.network.Client(), m.ID, req)
+				replies[i], err = settings.CallExplain(ctx, a.cfg.Network.Client(), m.ID, req)
 			}
 			if err != nil {
-				a.log.Warn("refused requests of a node are not known", "component", "admin", "peer", m.ID, "error", err)
+				a.cfg.Log.Warn("refused requests of a node are not known", "component", "admin", "peer", m.ID, "error", err)
 			}
 		})
 	}

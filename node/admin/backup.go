@@ -28,7 +28,7 @@ func (a *Server) contents(w http.ResponseWriter, r *http.Request) error {
 	if err := http.NewResponseController(w).SetWriteDeadline(time.Now().Add(adminhttp.ChangeTimeout)); err != nil {
 		return err
 	}
-	contents, err := a.backups.Contents(r.Context())
+	contents, err := a.cfg.Backups.Contents(r.Context())
 	if err != nil {
 		return err
 	}
@@ -43,32 +43,32 @@ func (a *Server) backup(w http.ResponseWriter, r *http.Request) error {
 		if err != nil {
 			return err
 		}
-		done, err := a.backups.BeginBackup()
+		done, err := a.cfg.Backups.BeginBackup()
 		if err != nil {
 			return err
 		}
 		defer done()
 		if !stale {
-			if err := a.replica.UpToDate(r.Context()); err != nil {
+			if err := a.cfg.Replica.UpToDate(r.Context()); err != nil {
 				return web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable",
 					"the leader does not confirm that this node is up to date ("+peer.RootCause(err).Error()+"); use stale=true to back up its state anyway")
 			}
 		}
-		a.auditDownload(r, membership.OperatorEvent("cluster.backed_up", a.self, a.clock(), "encrypted", strconv.FormatBool(len(recipients) > 0)))
+		a.auditDownload(r, membership.OperatorEvent("cluster.backed_up", a.cfg.Self, a.cfg.Clock(), "encrypted", strconv.FormatBool(len(recipients) > 0)))
 		w.Header().Set("Content-Type", "application/octet-stream")
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		out := &patientWriter{w: w, control: http.NewResponseController(w), ctx: r.Context(), begun: &begun}
-		header, err := a.backups.WriteBackup(r.Context(), out, recipients)
+		header, err := a.cfg.Backups.WriteBackup(r.Context(), out, recipients)
 		if err == nil {
-			a.log.Info("backup streamed", "component", "backup", "index", header.Index, "bytes", out.bytes, "encrypted", len(recipients) > 0)
+			a.cfg.Log.Info("backup streamed", "component", "backup", "index", header.Index, "bytes", out.bytes, "encrypted", len(recipients) > 0)
 		}
 		return err
 	}()
 	switch {
 	case err == nil:
 	case begun:
-		a.log.Warn("backup cut off", "component", "backup", "error", err)
+		a.cfg.Log.Warn("backup cut off", "component", "backup", "error", err)
 		panic(http.ErrAbortHandler) // the client must not take what it has for all of it
 	default:
 		w.Header().Del("Content-Type")
@@ -108,7 +108,7 @@ func (a *Server) backupOptions(r *http.Request) (recipients []age.Recipient, sta
 	case plain || len(recipients) > 0:
 		return recipients, stale, nil
 	}
-	recipients, err = a.cfg.Backup.Recipients()
+	recipients, err = a.cfg.Node.Backup.Recipients()
 	return recipients, stale, err
 }
 
@@ -151,7 +151,7 @@ func (a *Server) restore(w http.ResponseWriter, r *http.Request) error {
 		return errors.Join(control.SetReadDeadline(time.Time{}), control.SetWriteDeadline(time.Now().Add(adminhttp.ChangeTimeout)))
 	}
 	warn := func(warning string) { warnEarly(w, r, warning) }
-	restored, err := a.backups.Restore(r.Context(), adminhttp.Operator(r), options, body, received, warn, progressOf(w, r))
+	restored, err := a.cfg.Backups.Restore(r.Context(), adminhttp.Operator(r), options, body, received, warn, progressOf(w, r))
 	if err != nil {
 		return err
 	}

@@ -16,12 +16,12 @@ import (
 )
 
 func (a *Server) renewCertificate(r *http.Request, in adminapi.CertificateRenewal) (out adminapi.Domain, err error) {
-	name, setup := config.NormalDomain(in.Name), a.inquiry.domains.Setup()
+	name, setup := config.NormalDomain(in.Name), a.cfg.Inquiry.domains.Setup()
 	if !slices.Contains(setup.Domains, name) {
 		return out, web.NewAdminProblem(http.StatusNotFound, "not_found",
 			fmt.Sprintf("%s is not in this node's http.acme.domains, which is %q", logging.Quote(in.Name), setup.Domains))
 	}
-	if err := a.replica.UpToDate(r.Context()); err != nil {
+	if err := a.cfg.Replica.UpToDate(r.Context()); err != nil {
 		return out, err
 	}
 	status, err := a.status.Collect(r.Context())
@@ -33,10 +33,10 @@ func (a *Server) renewCertificate(r *http.Request, in adminapi.CertificateRenewa
 			return out, web.NewAdminProblem(http.StatusConflict, "conflict", "nothing can be ordered "+d.WaitsFor)
 		}
 	}
-	by, event := adminhttp.Operator(r), membership.OperatorEvent("certificate.renewal_requested", a.self, a.clock(), "name", name)
+	by, event := adminhttp.Operator(r), membership.OperatorEvent("certificate.renewal_requested", a.cfg.Self, a.cfg.Clock(), "name", name)
 	event.ActorID, event.IP = by.Name, by.Address
-	a.membership.Record(r.Context(), event)
-	out, err = a.inquiry.domains.Renew(r.Context(), name)
+	a.cfg.Membership.Record(r.Context(), event)
+	out, err = a.cfg.Inquiry.domains.Renew(r.Context(), name)
 	if errors.Is(err, acme.ErrPending) || errors.Is(err, acme.ErrAccountKey) {
 		return out, web.NewAdminProblem(http.StatusConflict, "conflict", err.Error())
 	}

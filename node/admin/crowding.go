@@ -10,7 +10,7 @@ import (
 )
 
 func (a *Server) freeLimits(r *http.Request, in adminapi.FreeCustomer) (adminapi.FreedCustomer, error) {
-	return a.crowding.Free(r.Context(), adminhttp.Operator(r), in.Subject)
+	return a.cfg.Crowding.Free(r.Context(), adminhttp.Operator(r), in.Subject)
 }
 
 // noteNoBucket marks a rate as refusing if a node has just found no room for its bucket, and still lacks the bucket.

@@ -25,10 +25,10 @@ func (a *Server) debugArchive(w http.ResponseWriter, r *http.Request) error {
 		return web.Invalid("cpu", fmt.Sprintf("must be a duration from 0s to %v", diagnosis.MaxCPU))
 	}
 	// The audit log would need a majority.
-	a.log.Info("debug archive requested", "component", "admin", "operator", adminhttp.Operator(r).Name, "caller", r.RemoteAddr)
+	a.cfg.Log.Info("debug archive requested", "component", "admin", "operator", adminhttp.Operator(r).Name, "caller", r.RemoteAddr)
 	w.Header().Set("Content-Type", "application/zip")
-	if err := a.diagnosis.WriteArchive(r.Context(), w, cpu); err != nil {
-		a.log.Warn("debug archive not sent", "component", "admin", "error", err)
+	if err := a.cfg.Diagnosis.WriteArchive(r.Context(), w, cpu); err != nil {
+		a.cfg.Log.Warn("debug archive not sent", "component", "admin", "error", err)
 	}
 	return nil
 }
@@ -46,12 +46,12 @@ func Views(a *Server) diagnosis.Sources {
 			return encoder.Encode(status)
 		},
 		"readiness.txt": func(_ context.Context, w io.Writer) error {
-			_, text := a.api.Readyz(func(parameter string) bool { return parameter == "verbose" })
+			_, text := a.cfg.API.Readyz(func(parameter string) bool { return parameter == "verbose" })
 			_, err := io.WriteString(w, text)
 			return err
 		},
 		"metrics.txt": func(_ context.Context, w io.Writer) error {
-			a.writeMetrics(w)
+			a.cfg.WriteMetrics(w)
 			return nil
 		},
 	}

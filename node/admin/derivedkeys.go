@@ -29,7 +29,7 @@ func (a *Server) RetireDerivedGossipKeys(ctx context.Context) {
 			continue
 		}
 		if warnings.Allow("retire", time.Minute) {
-			a.log.Warn("gossip may still accept a key from the previous cluster secret; retrying", "component", "gossip", "error", err)
+			a.cfg.Log.Warn("gossip may still accept a key from the previous cluster secret; retrying", "component", "gossip", "error", err)
 		}
 		select {
 		case <-time.After(retireRetry):
@@ -42,20 +42,20 @@ func (a *Server) RetireDerivedGossipKeys(ctx context.Context) {
 func (a *Server) retireDerivedKey(ctx context.Context) (done bool, err error) {
 	catchingUp, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
 	defer cancel()
-	if err := a.replica.Freshness().CatchUp(catchingUp); err != nil {
+	if err := a.cfg.Replica.Freshness().CatchUp(catchingUp); err != nil {
 		return false, err
 	}
-	a.rotation.Adopt() // the other nodes may lack this node's first key for secrets at rest
-	stored, err := a.keyring.Stored()
+	a.cfg.Rotation.Adopt() // the other nodes may lack this node's first key for secrets at rest
+	stored, err := a.cfg.Keyring.Stored()
 	if err != nil {
 		return false, err
 	}
-	derived := slices.IndexFunc(stored.Keys, func(k state.GossipKey) bool { return a.keyring.IsDerived(k.ID) })
+	derived := slices.IndexFunc(stored.Keys, func(k state.GossipKey) bool { return a.cfg.Keyring.IsDerived(k.ID) })
 	if derived < 0 {
 		return true, nil
 	}
 	step := func(name, id string, change func(*state.GossipKeyring, []memberKeyring, string) (bool, error)) error {
-		event := membership.OperatorEvent(name, a.self, a.clock())
+		event := membership.OperatorEvent(name, a.cfg.Self, a.cfg.Clock())
 		event.ActorType = replica.KindSystem
 		_, err := a.changeKeyring(ctx, event, id, func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
 			if ring.Version != stored.Version {
@@ -65,10 +65,10 @@ func (a *Server) retireDerivedKey(ctx context.Context) (done bool, err error) {
 		})
 		return err
 	}
-	if !a.keyring.IsDerived(stored.Primary) {
+	if !a.cfg.Keyring.IsDerived(stored.Primary) {
 		return false, step(eventKeyRemoved, stored.Keys[derived].ID, removeGossipKey)
 	}
-	if newest := stored.Keys[len(stored.Keys)-1].ID; !a.keyring.IsDerived(newest) {
+	if newest := stored.Keys[len(stored.Keys)-1].ID; !a.cfg.Keyring.IsDerived(newest) {
 		return false, step(eventKeyUsed, newest, useGossipKey)
 	}
 	key, err := gossip.NewKey("")

@@ -33,16 +33,16 @@ var _ operator.Export = (*raftfsm.Moment)(nil)
 func (a *Server) export(w http.ResponseWriter, r *http.Request) error {
 	begun := false
 	err := func() error {
-		done, err := a.backups.BeginBackup()
+		done, err := a.cfg.Backups.BeginBackup()
 		if err != nil {
 			return err
 		}
 		defer done()
-		if err := a.replica.UpToDate(r.Context()); err != nil {
+		if err := a.cfg.Replica.UpToDate(r.Context()); err != nil {
 			return err
 		}
-		a.auditDownload(r, membership.OperatorEvent("accounts.exported", a.self, a.clock()))
-		m, err := a.fsm.Moment()
+		a.auditDownload(r, membership.OperatorEvent("accounts.exported", a.cfg.Self, a.cfg.Clock()))
+		m, err := a.cfg.FSM.Moment()
 		if err != nil {
 			return err
 		}
@@ -56,7 +56,7 @@ func (a *Server) export(w http.ResponseWriter, r *http.Request) error {
 	switch {
 	case err == nil:
 	case begun:
-		a.log.Warn("export cut off", "component", "admin", "error", err)
+		a.cfg.Log.Warn("export cut off", "component", "admin", "error", err)
 		panic(http.ErrAbortHandler)
 	default:
 		w.Header().Del("Content-Type")
@@ -86,21 +86,21 @@ func (a *Server) importLines(w http.ResponseWriter, r *http.Request) error {
 	ctx, cancel := context.WithTimeout(r.Context(), adminhttp.ChangeTimeout)
 	defer cancel()
 	if dry {
-		err = a.replica.UpToDate(ctx)
+		err = a.cfg.Replica.UpToDate(ctx)
 	}
 	var report operator.ImportReport
 	if err == nil {
-		report, err = a.api.Operator.Importer(adminhttp.Operator(r)).Import(ctx, body, first, dry)
+		report, err = a.cfg.API.Operator.Importer(adminhttp.Operator(r)).Import(ctx, body, first, dry)
 	}
 	var tooLarge *http.MaxBytesError
 	if errors.As(err, &tooLarge) {
 		err = web.NewAdminProblem(http.StatusRequestEntityTooLarge, "body_too_large", fmt.Sprintf("the lines of one request are more than %d MiB", most>>20))
 	}
 	if report.Users+report.Keys+report.Owners+report.Organizations+report.Returned+report.Spent > 0 && !dry {
-		event := membership.OperatorEvent("accounts.imported", a.self, a.clock(),
+		event := membership.OperatorEvent("accounts.imported", a.cfg.Self, a.cfg.Clock(),
 			"users", strconv.Itoa(report.Users), "api_keys", strconv.Itoa(report.Keys), "owners", strconv.Itoa(report.Owners), "spent", strconv.Itoa(report.Spent))
 		event.ActorID, event.IP = adminhttp.Operator(r).Name, adminhttp.Operator(r).Address
-		a.membership.Record(ctx, event)
+		a.cfg.Membership.Record(ctx, event)
 	}
 	if deadline := control.SetWriteDeadline(time.Now().Add(backupStall)); err == nil {
 		err = deadline

@@ -59,22 +59,22 @@ func (a *Server) keyringRoutes() []adminhttp.Route {
 
 // keyringEvent returns the audit event of an operator's change.
 func (a *Server) keyringEvent(r *http.Request, name string) state.AuditEvent {
-	event, by := membership.OperatorEvent(name, a.self, a.clock()), adminhttp.Operator(r)
+	event, by := membership.OperatorEvent(name, a.cfg.Self, a.cfg.Clock()), adminhttp.Operator(r)
 	event.ActorID, event.IP, event.UserAgent = by.Name, by.Address, logging.Clip(strings.ToValidUTF8(by.UserAgent, "?"), 200)
 	return event
 }
 
 // catchUpToKeyring makes earlier changes through any node visible on this one, if there is a leader.
 func (a *Server) catchUpToKeyring(ctx context.Context) {
-	a.editor.CatchUp(ctx)
-	a.keyring.Adopt()
+	a.cfg.Editor.CatchUp(ctx)
+	a.cfg.Keyring.Adopt()
 }
 
 // keyringStatus describes the stored keyring and which nodes use it.
 func (a *Server) keyringStatus(nodes []memberKeyring) adminapi.KeyringStatus {
-	stored := a.fsm.GossipKeyring()
+	stored := a.cfg.FSM.GossipKeyring()
 	if stored.Version == 0 {
-		id := a.keyring.DerivedID()
+		id := a.cfg.Keyring.DerivedID()
 		stored = state.GossipKeyring{Primary: id, Keys: []state.GossipKey{{ID: id}}}
 	}
 	s := adminapi.KeyringStatus{Version: stored.Version, Primary: stored.Primary, Keys: []adminapi.KeyringKey{}, Nodes: []adminapi.KeyringNode{}, Notes: []string{}}
@@ -127,10 +127,10 @@ func (a *Server) changeKeyring(ctx context.Context, event state.AuditEvent, id s
 	}
 	proposing, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
 	defer cancel()
-	if err := a.replica.Freshness().CatchUp(proposing); err != nil {
+	if err := a.cfg.Replica.Freshness().CatchUp(proposing); err != nil {
 		return out, err
 	}
-	ring, err := a.keyring.Stored()
+	ring, err := a.cfg.Keyring.Stored()
 	if err != nil {
 		return out, err
 	}
@@ -145,8 +145,8 @@ func (a *Server) changeKeyring(ctx context.Context, event state.AuditEvent, id s
 	}
 	ring.Version++
 	event.SubjectType, event.SubjectID = "gossip_key", id
-	event.Detail = []state.Pair{{Name: "version", Value: strconv.FormatUint(ring.Version, 10)}, {Name: "asked", Value: a.self}}
-	result, err := a.replica.Propose(proposing, consensus.NewRequestID(), state.PutGossipKeyring{Keyring: ring, Audit: []state.AuditEvent{event}})
+	event.Detail = []state.Pair{{Name: "version", Value: strconv.FormatUint(ring.Version, 10)}, {Name: "asked", Value: a.cfg.Self}}
+	result, err := a.cfg.Replica.Propose(proposing, consensus.NewRequestID(), state.PutGossipKeyring{Keyring: ring, Audit: []state.AuditEvent{event}})
 	switch {
 	case err != nil:
 		return out, err
@@ -156,7 +156,7 @@ func (a *Server) changeKeyring(ctx context.Context, event state.AuditEvent, id s
 	case result.Refused != "":
 		return out, &state.Refusal{Code: result.Refused}
 	}
-	a.keyring.Adopt()
+	a.cfg.Keyring.Adopt()
 	out.Changed = true
 	waiting, stop := context.WithTimeout(ctx, keyringTimeout)
 	defer stop()
@@ -194,11 +194,11 @@ func (a *Server) installGossipKey(ring *state.GossipKeyring, nodes []memberKeyri
 	if len(ring.Keys) >= state.MaxGossipKeys {
 		return false, keyringConflict("there are %d keys, which is the maximum: remove one that is not in use", len(ring.Keys))
 	}
-	sealed, err := a.keyring.Seal(key)
+	sealed, err := a.cfg.Keyring.Seal(key)
 	if err != nil {
 		return false, fmt.Errorf("seal key of gossip: %w", err)
 	}
-	ring.Keys = append(ring.Keys, state.GossipKey{ID: key.ID(), Sealed: sealed, InstalledAt: a.clock().UnixMilli()})
+	ring.Keys = append(ring.Keys, state.GossipKey{ID: key.ID(), Sealed: sealed, InstalledAt: a.cfg.Clock().UnixMilli()})
 	return true, nil
 }
 
@@ -276,18 +276,18 @@ func (m *memberKeyring) down() bool {
 func (a *Server) askKeyrings(ctx context.Context) []memberKeyring {
 	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
-	members := a.membership.Members()
+	members := a.cfg.Membership.Members()
 	out := make([]memberKeyring, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {
 		out[i].id = m.ID
-		if m.ID == a.self {
-			out[i].reply, out[i].seen = a.keyring.Report(), true
+		if m.ID == a.cfg.Self {
+			out[i].reply, out[i].seen = a.cfg.Keyring.Report(), true
 			continue
 		}
 		wg.Go(func() {
-			out[i].reply, out[i].err = gossip.CallKeyring(ctx, a.network.Client(), m.ID)
-			out[i].seen = a.gossip.IsAlive(m.ID)
+			out[i].reply, out[i].err = gossip.CallKeyring(ctx, a.cfg.Network.Client(), m.ID)
+			out[i].seen = a.cfg.Gossip.IsAlive(m.ID)
 		})
 	}
 	wg.Wait()

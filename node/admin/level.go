@@ -23,10 +23,10 @@ func (a *Server) withLevelGuard(next adminhttp.Handler) adminhttp.Handler {
 
 // try implements [replica.Trial]. It catches up first, because its result may become the call's response.
 func (a *Server) try(ctx context.Context, commands ...state.Command) (state.Result, bool, error) {
-	if a.replica.UpToDate(ctx) != nil {
+	if a.cfg.Replica.UpToDate(ctx) != nil {
 		return state.Result{}, false, state.ErrUnavailable
 	}
-	return a.fsm.Try(a.clock().UnixMilli(), commands...)
+	return a.cfg.FSM.Try(a.cfg.Clock().UnixMilli(), commands...)
 }
 
 // keepsLevel reports whether the caller wants to be asked before the level rises.
@@ -38,21 +38,21 @@ func (a *Server) raiseLevel(w http.ResponseWriter, r *http.Request, need uint64)
 	a.raising.Lock()
 	defer a.raising.Unlock()
 	ctx := context.WithoutCancel(r.Context()) // a rise must be audited even if its caller has gone
-	a.editor.CatchUp(ctx)                     // the level may have just risen on the leader
-	have := a.fsm.Level()
+	a.cfg.Editor.CatchUp(ctx)                 // the level may have just risen on the leader
+	have := a.cfg.FSM.Level()
 	if have >= need {
 		return nil
 	}
 	if keepsLevel(r) {
 		return replica.AskBeforeRise(have, need)
 	}
-	if _, err := a.replica.Propose(ctx, consensus.NewRequestID(), state.RaiseLevel{Level: need}); err != nil {
+	if _, err := a.cfg.Replica.Propose(ctx, consensus.NewRequestID(), state.RaiseLevel{Level: need}); err != nil {
 		return err
 	}
-	w.Header().Set(adminapi.LevelRaisedHeader, strconv.FormatUint(a.fsm.Level(), 10))
+	w.Header().Set(adminapi.LevelRaisedHeader, strconv.FormatUint(a.cfg.FSM.Level(), 10))
 	progressOf(w, r)("the level is raised") // the final response may never arrive
-	by, event := adminhttp.Operator(r), a.membership.LevelEvent(have, "call", r.Pattern)
+	by, event := adminhttp.Operator(r), a.cfg.Membership.LevelEvent(have, "call", r.Pattern)
 	event.ActorID, event.IP, event.UserAgent = by.Name, by.Address, web.Printable(by.UserAgent)
-	a.membership.Record(ctx, event)
+	a.cfg.Membership.Record(ctx, event)
 	return nil
 }

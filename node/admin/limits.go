@@ -81,15 +81,16 @@ func (a *Server) explainLimits(r *http.Request, q adminapi.LimitsQuery) (adminap
 	if err != nil {
 		return adminapi.LimitsExplained{}, err
 	}
-	out := adminapi.LimitsExplained{AnsweredBy: a.self, At: a.clock().UTC(), Subject: limitsSubject(s), Matches: matches, Policies: []adminapi.PolicyExplained{}}
-	answers, err := a.inquiry.askBuckets(r.Context(), &s)
+	out := adminapi.LimitsExplained{AnsweredBy: a.cfg.Self, At: a.cfg.Clock().UTC(),
+		Subject: limitsSubject(s), Matches: matches, Policies: []adminapi.PolicyExplained{}}
+	answers, err := a.cfg.Inquiry.askBuckets(r.Context(), &s)
 	if err != nil {
 		return out, err
 	}
-	names, account := a.membership.NodeNames(), a.inquiry.rates.Account()
+	names, account := a.cfg.Membership.NodeNames(), a.cfg.Inquiry.rates.Account()
 	for i, b := range s.Buckets {
 		p := explainBucket(b, i, answers, account, names)
-		a.inquiry.noteNoLeader(&p)
+		a.cfg.Inquiry.noteNoLeader(&p)
 		if s.Rejected {
 			p.NextPass = nil
 		}
@@ -99,7 +100,7 @@ func (a *Server) explainLimits(r *http.Request, q adminapi.LimitsQuery) (adminap
 		if quota.IsSlots(b.Quota) {
 			out.Slots = append(out.Slots, adminapi.SubjectSlots{Policy: b.Policy, Route: b.Route, Limit: b.Rule.Limit})
 		} else {
-			left := a.settings.Peek(b.Charge()).Remaining
+			left := a.cfg.Settings.Peek(b.Charge()).Remaining
 			out.Balances = append(out.Balances, adminapi.SubjectBalance{Policy: b.Policy, ID: quota.FormatBalanceID(b.Quota), Remaining: left})
 		}
 	}
@@ -267,11 +268,11 @@ func (a *Server) resetLimits(r *http.Request, q adminapi.LimitsQuery) (adminapi.
 	if len(matches) > 0 {
 		return adminapi.LimitsReset{}, ambiguous(matches)
 	}
-	ofMail, err := a.api.MailBuckets(s)
+	ofMail, err := a.cfg.API.MailBuckets(s)
 	if err != nil {
 		return adminapi.LimitsReset{}, err
 	}
-	for _, b := range append(ofMail, a.api.Explain.Guards(r.Context(), s)...) {
+	for _, b := range append(ofMail, a.cfg.API.Explain.Guards(r.Context(), s)...) {
 		if !slices.ContainsFunc(s.Buckets, func(have policy.SubjectBucket) bool { return have.Bucket == b.Bucket }) {
 			s.Buckets = append(s.Buckets, b)
 		}
@@ -285,10 +286,10 @@ func (a *Server) resetLimits(r *http.Request, q adminapi.LimitsQuery) (adminapi.
 	}
 	if s.Kind == subjectBucket {
 		// The reset needs the bucket's rule, which only a node with its counters knows.
-		if _, err := a.inquiry.askBuckets(r.Context(), &s); err != nil {
+		if _, err := a.cfg.Inquiry.askBuckets(r.Context(), &s); err != nil {
 			return adminapi.LimitsReset{}, err
 		}
-		if q := a.settings.Quotas(); q != nil && missesQuota(s.Buckets[0], q.Book().UpgradeUntil != 0) {
+		if q := a.cfg.Settings.Quotas(); q != nil && missesQuota(s.Buckets[0], q.Book().UpgradeUntil != 0) {
 			return adminapi.LimitsReset{}, errQuotaNotFound
 		}
 	}
@@ -301,20 +302,20 @@ func (a *Server) resetLimits(r *http.Request, q adminapi.LimitsQuery) (adminapi.
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), consensus.ProposeTimeout)
 	defer cancel()
-	if err := a.api.Operator.ResetLimitsBy(ctx, adminhttp.Operator(r), s); err != nil {
+	if err := a.cfg.API.Operator.ResetLimitsBy(ctx, adminhttp.Operator(r), s); err != nil {
 		return adminapi.LimitsReset{}, resetProblem(err)
 	}
-	a.settings.TellLimiter() // so that the next request on this node sees the reset
+	a.cfg.Settings.TellLimiter() // so that the next request on this node sees the reset
 	out := adminapi.LimitsReset{Subject: limitsSubject(s)}
 	for _, b := range s.Buckets {
 		out.Reset = append(out.Reset, adminapi.BucketReset{
 			Policy: b.Policy, Route: b.Route, Bucket: hex.EncodeToString(b.Bucket[:]),
-			Limit: b.Rule.Limit, WindowSeconds: b.Rule.Seconds(a.clock().Unix()), Calendar: calendarText(b.Rule),
+			Limit: b.Rule.Limit, WindowSeconds: b.Rule.Seconds(a.cfg.Clock().Unix()), Calendar: calendarText(b.Rule),
 			Algorithm: rates.AlgorithmName(b.Rule.Algorithm), Burst: b.Rule.Burst,
 		})
 	}
 	out.Notes = append(a.outOfReach(s.Buckets), a.stillUsedUp(r.Context(), rest)...)
-	a.log.Info("limits reset", "component", "admin", "kind", s.Kind, "buckets", len(out.Reset))
+	a.cfg.Log.Info("limits reset", "component", "admin", "kind", s.Kind, "buckets", len(out.Reset))
 	return out, nil
 }
 

@@ -12,7 +12,7 @@ func (a *Server) testMail(r *http.Request, in adminapi.MailTest) (out adminapi.M
 	if !ok {
 		return out, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "address: want an e-mail address, such as you@example.com")
 	}
-	sender := a.api.Mail
+	sender := a.cfg.API.Mail
 	if sender == nil {
 		return out, web.NewAdminProblem(http.StatusNotFound, "mail_not_configured",
 			"this node sends no mail: add [mail] to its configuration, and restart it (docs/operate/mail.md)")

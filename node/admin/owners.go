@@ -16,15 +16,15 @@ func (a *Server) setSeller(r *http.Request, in adminapi.SellerRequest) (operator
 		return operator.Organization{}, web.Invalid("seller", "is required: true or false")
 	}
 	id := r.PathValue("organization")
-	a.editor.CatchUp(r.Context())
-	old, _ := a.fsm.View().Organization(id) // SetSeller reports a wrong id
-	changed, err := a.api.Operator.SetSeller(r.Context(), adminhttp.Operator(r), id, *in.Seller, in.Note)
+	a.cfg.Editor.CatchUp(r.Context())
+	old, _ := a.cfg.FSM.View().Organization(id) // SetSeller reports a wrong id
+	changed, err := a.cfg.API.Operator.SetSeller(r.Context(), adminhttp.Operator(r), id, *in.Seller, in.Note)
 	if err != nil || old == nil || old.Seller == changed.Seller {
 		return changed, err
 	}
 	org := *old
 	org.Seller = changed.Seller
-	notes, err := a.settings.SellerNotes(&org)
+	notes, err := a.cfg.Settings.SellerNotes(&org)
 	if err != nil { // the change is made, so the call must not fail
 		notes = append(notes, "its consequences could not be computed: "+err.Error())
 	}

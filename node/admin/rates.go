@@ -17,18 +17,18 @@ import (
 
 func (a *Server) restoreLimits(r *http.Request, in adminapi.LimitsRestore) (adminapi.LimitsRestored, error) {
 	if in.RemoveDead {
-		if err := a.access.Also(r, adminapi.RemoveMember.Endpoint); err != nil {
+		if err := a.cfg.Access.Also(r, adminapi.RemoveMember.Endpoint); err != nil {
 			return adminapi.LimitsRestored{}, err
 		}
 	}
-	return a.inquiry.rates.Restore(r.Context(), adminhttp.Operator(r), in)
+	return a.cfg.Inquiry.rates.Restore(r.Context(), adminhttp.Operator(r), in)
 }
 
 // outOfReach returns a note for each bucket whose reset does not reach a share.
 func (a *Server) outOfReach(buckets []policy.SubjectBucket) (notes []string) {
-	account, names := a.inquiry.rates.Account(), a.membership.NodeNames()
+	account, names := a.cfg.Inquiry.rates.Account(), a.cfg.Membership.NodeNames()
 	for _, b := range buckets {
-		if account.Serves || !b.Quota.IsZero() && a.settings.Quotas() != nil {
+		if account.Serves || !b.Quota.IsZero() && a.cfg.Settings.Quotas() != nil {
 			continue
 		}
 		for _, f := range account.Of(b.Rule) {

@@ -156,8 +156,8 @@ func (a *Server) listRequests(r *http.Request) (adminapi.Requests, error) {
 	if !following {
 		q.Limit++ // one more shows whether there are more
 	}
-	now := a.clock().UnixMilli()
-	list, pages := a.inquiry.requests(r.Context(), q)
+	now := a.cfg.Clock().UnixMilli()
+	list, pages := a.cfg.Inquiry.requests(r.Context(), q)
 	if !following && len(list.Data) > limit { // a follower must get all that its cursor passes
 		list.Data, list.More = list.Data[:limit], true
 	}

@@ -38,8 +38,8 @@ func (a *Server) routes() []adminhttp.Route {
 		adminhttp.JSON(adminapi.FreeLimits, a.freeLimits),
 		adminhttp.Get(adminapi.ListAuditEvents, a.auditLog),
 		adminhttp.Get(adminapi.ListRequests, a.listRequests),
-		adminhttp.JSON(adminapi.BeginProbe, a.inquiry.beginProbe),
-		adminhttp.JSON(adminapi.EndProbe, a.inquiry.endProbe),
+		adminhttp.JSON(adminapi.BeginProbe, a.cfg.Inquiry.beginProbe),
+		adminhttp.JSON(adminapi.EndProbe, a.cfg.Inquiry.endProbe),
 		adminhttp.Get(adminapi.ListWebhooks, a.listWebhooks),
 		adminhttp.JSON(adminapi.TestWebhooks, a.testWebhooks),
 		adminhttp.JSON(adminapi.SkipWebhookEvent, a.skipWebhookEvent),
@@ -68,7 +68,7 @@ func (a *Server) routes() []adminhttp.Route {
 		profile(adminapi.ProfileCPU, pprof.Profile),
 		profile(adminapi.ProfileSymbol, pprof.Symbol),
 		profile(adminapi.ProfileTrace, pprof.Trace),
-	}, a.keyringRoutes(), a.blocks.Routes(), accountRoutes(a.api, a.log), consoleRoutes(a.console))
+	}, a.keyringRoutes(), a.cfg.Blocks.Routes(), accountRoutes(a.cfg.API, a.cfg.Log), consoleRoutes(a.console))
 	for i, route := range list {
 		switch {
 		case route.Role == adminapi.Operate && route.Method() != http.MethodGet:
@@ -84,7 +84,7 @@ func (a *Server) routes() []adminhttp.Route {
 // withMajority refuses a call at once if no majority of the voters answers.
 func (a *Server) withMajority(next adminhttp.Handler) adminhttp.Handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
-		if p := a.membership.NeedMajority(r.Context()); p != nil {
+		if p := a.cfg.Membership.NeedMajority(r.Context()); p != nil {
 			return p
 		}
 		return next(w, r)
@@ -94,8 +94,8 @@ func (a *Server) withMajority(next adminhttp.Handler) adminhttp.Handler {
 // withStaleWarning marks a response that may come from an old state. Reads are not refused, because operators need them in an outage.
 func (a *Server) withStaleWarning(next adminhttp.Handler) adminhttp.Handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
-		if a.clusterID() != "" && !a.replica.Freshness().Fresh() {
-			since := a.replica.CompleteUntil().UTC().Format(time.RFC3339)
+		if a.cfg.ClusterID() != "" && !a.cfg.Replica.Freshness().Fresh() {
+			since := a.cfg.Replica.CompleteUntil().UTC().Format(time.RFC3339)
 			w.Header().Add(adminapi.WarningHeader, "no leader confirms this node's data, so changes after "+since+" may be missing")
 		}
 		return next(w, r)
@@ -113,6 +113,6 @@ func livez(w http.ResponseWriter, _ *http.Request) error {
 
 func (a *Server) metrics(w http.ResponseWriter, _ *http.Request) error {
 	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
-	a.writeMetrics(w)
+	a.cfg.WriteMetrics(w)
 	return nil
 }

@@ -22,16 +22,16 @@ const (
 // The calls about settings that change live.
 
 func (a *Server) settingsNow(r *http.Request) (adminapi.Settings, error) {
-	a.editor.CatchUp(r.Context())
-	out := a.settings.Status(a.settings.Newest())
-	out.InForce = a.settings.Document()
+	a.cfg.Editor.CatchUp(r.Context())
+	out := a.cfg.Settings.Status(a.cfg.Settings.Newest())
+	out.InForce = a.cfg.Settings.Document()
 	return out, nil
 }
 
 func (a *Server) settingsVersions(r *http.Request) (adminapi.SettingsVersions, error) {
-	a.editor.CatchUp(r.Context())
+	a.cfg.Editor.CatchUp(r.Context())
 	out := adminapi.SettingsVersions{Data: []adminapi.SettingsVersion{}}
-	for _, s := range a.fsm.Settings() {
+	for _, s := range a.cfg.FSM.Settings() {
 		out.Data = append([]adminapi.SettingsVersion{settings.VersionOf(s)}, out.Data...)
 	}
 	return out, nil
@@ -42,24 +42,24 @@ func (a *Server) settingsVersion(r *http.Request) (adminapi.Settings, error) {
 	if err != nil {
 		return adminapi.Settings{}, web.NewAdminProblem(http.StatusNotFound, "not_found", "a version is a whole number")
 	}
-	a.editor.CatchUp(r.Context())
-	s, err := a.settings.Kept(version)
+	a.cfg.Editor.CatchUp(r.Context())
+	s, err := a.cfg.Settings.Kept(version)
 	if err != nil {
 		return adminapi.Settings{}, err
 	}
-	return a.settings.Status(s), nil
+	return a.cfg.Settings.Status(s), nil
 }
 
 func (a *Server) checkSettings(r *http.Request, in adminapi.SettingsCheck) (adminapi.SettingsPlan, error) {
-	a.editor.CatchUp(r.Context())
+	a.cfg.Editor.CatchUp(r.Context())
 	var change settings.Change
 	switch {
 	case in.All && in.Text == nil && in.Version == nil:
-		return a.settings.Table(r.Context()), nil
+		return a.cfg.Settings.Table(r.Context()), nil
 	case (in.Text == nil) == (in.Version == nil):
 		return adminapi.SettingsPlan{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "give either text or version")
 	case in.Version != nil:
-		s, err := a.settings.Kept(*in.Version)
+		s, err := a.cfg.Settings.Kept(*in.Version)
 		if err != nil {
 			return adminapi.SettingsPlan{}, err
 		}
@@ -71,15 +71,15 @@ func (a *Server) checkSettings(r *http.Request, in adminapi.SettingsCheck) (admi
 		}
 		change = settings.Change{Source: source, Text: text}
 	}
-	return a.settings.Plan(r.Context(), change, in.All)
+	return a.cfg.Settings.Plan(r.Context(), change, in.All)
 }
 
 func (a *Server) previewSelfService(r *http.Request, in adminapi.SelfServiceQuestion) (adminapi.SelfServicePreview, error) {
 	if in.Scopes == nil {
 		return adminapi.SelfServicePreview{}, web.Invalid("scopes", "is required; [] is the default")
 	}
-	a.editor.CatchUp(r.Context())
-	notes, err := a.settings.PreviewSelfService(in.Scopes)
+	a.cfg.Editor.CatchUp(r.Context())
+	notes, err := a.cfg.Settings.PreviewSelfService(in.Scopes)
 	return adminapi.SelfServicePreview{Notes: append([]string{}, notes...)}, err
 }
 
@@ -91,19 +91,19 @@ func (a *Server) putSettings(r *http.Request, in adminapi.SettingsPut) (adminapi
 	if err != nil {
 		return adminapi.SettingsApplied{}, err
 	}
-	return a.editor.Propose(r.Context(), adminhttp.Operator(r), settings.Change{Source: source, Text: text, Prune: in.Prune}, *in.ExpectedVersion)
+	return a.cfg.Editor.Propose(r.Context(), adminhttp.Operator(r), settings.Change{Source: source, Text: text, Prune: in.Prune}, *in.ExpectedVersion)
 }
 
 func (a *Server) rollBackSettings(r *http.Request, in adminapi.SettingsRollback) (adminapi.SettingsApplied, error) {
 	if in.Version == nil || in.ExpectedVersion == nil {
 		return adminapi.SettingsApplied{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "version and expected_version are required")
 	}
-	a.editor.CatchUp(r.Context())
-	s, err := a.settings.Kept(*in.Version)
+	a.cfg.Editor.CatchUp(r.Context())
+	s, err := a.cfg.Settings.Kept(*in.Version)
 	if err != nil {
 		return adminapi.SettingsApplied{}, err
 	}
-	return a.editor.Propose(r.Context(), adminhttp.Operator(r), rollbackTo(s), *in.ExpectedVersion)
+	return a.cfg.Editor.Propose(r.Context(), adminhttp.Operator(r), rollbackTo(s), *in.ExpectedVersion)
 }
 
 func rollbackTo(s state.Settings) settings.Change {
@@ -117,5 +117,5 @@ func (a *Server) document(name, sent string) (source, text string, err error) {
 		return "", "", err
 	}
 	text = strings.TrimPrefix(sent, textfile.Mark)
-	return source, text, a.settings.RefuseEmpty(source, text)
+	return source, text, a.cfg.Settings.RefuseEmpty(source, text)
 }

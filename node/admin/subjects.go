@@ -38,7 +38,7 @@ func (a *Server) subjectOf(ctx context.Context, q adminapi.LimitsQuery) (s polic
 		if malformed != nil || len(hash) != 32 {
 			return s, nil, invalidSubject("key_sha256 must be 64 hexadecimal digits")
 		}
-		s, err = a.api.Operator.SubjectByKey([32]byte(hash))
+		s, err = a.cfg.API.Operator.SubjectByKey([32]byte(hash))
 	default:
 		s, matches, err = a.subjectNamed(ctx, q.Subject)
 	}
@@ -56,12 +56,12 @@ func (a *Server) subjectOf(ctx context.Context, q adminapi.LimitsQuery) (s polic
 
 // subjectNamed searches for a text unless it is exact, like an id or an address.
 func (a *Server) subjectNamed(ctx context.Context, text string) (s policy.Subject, matches []explain.Match, err error) {
-	s, err = a.api.Operator.Subject(text)
+	s, err = a.cfg.API.Operator.Subject(text)
 	isUserName := err == nil && s.Kind == replica.KindUser && s.ID != text
 	if !isUserName && !errors.Is(err, operator.ErrSubject) && !errors.Is(err, operator.ErrNoSubject) {
 		return s, nil, err
 	}
-	switch found, err := a.api.Explain.Find(ctx, text); {
+	switch found, err := a.cfg.API.Explain.Find(ctx, text); {
 	case err != nil:
 		return s, nil, err
 	case len(found) == 1:
@@ -114,7 +114,7 @@ func (a *Server) stillUsedUp(ctx context.Context, buckets []policy.SubjectBucket
 	if len(buckets) == 0 {
 		return nil
 	}
-	for _, l := range a.inquiry.Limits(ctx, buckets[:min(len(buckets), settings.MaxExplained)]) {
+	for _, l := range a.cfg.Inquiry.Limits(ctx, buckets[:min(len(buckets), settings.MaxExplained)]) {
 		if l.Shadow || l.Used == 0 && l.Debt == 0 || l.Remaining >= max(l.Hold, 1) {
 			continue
 		}

@@ -34,6 +34,6 @@ func progressOf(w http.ResponseWriter, r *http.Request) func(step string) {
 // withWarnings puts a call's warnings into the headers of its response.
 func (a *Server) withWarnings(next adminhttp.Handler) adminhttp.Handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
-		return next(w, r.WithContext(operator.WithWarnings(r.Context(), a.api.Operator, web.WarningWriter(w.Header().Add))))
+		return next(w, r.WithContext(operator.WithWarnings(r.Context(), a.cfg.API.Operator, web.WarningWriter(w.Header().Add))))
 	}
 }

@@ -14,7 +14,7 @@ import (
 )
 
 func (a *Server) listWebhooks(r *http.Request) (page operator.Page[adminapi.Webhook], err error) {
-	page.Data, err = a.webhooks.List(r.Context())
+	page.Data, err = a.cfg.Webhooks.List(r.Context())
 	return page, err
 }
 
@@ -22,7 +22,7 @@ func (a *Server) testWebhooks(r *http.Request, in adminapi.WebhookTest) (page op
 	if err := adminhttp.RefuseEmpty(r, "webhook"); err != nil {
 		return page, err
 	}
-	page.Data, err = a.webhooks.Test(r.Context(), in.Webhook)
+	page.Data, err = a.cfg.Webhooks.Test(r.Context(), in.Webhook)
 	return page, err
 }
 
@@ -36,17 +36,17 @@ func (a *Server) skipWebhookEvent(r *http.Request, in adminapi.WebhookSkip) (adm
 		return adminapi.WebhookSkipped{}, err
 	}
 	by := adminhttp.Operator(r)
-	e := membership.OperatorEvent("webhook.event_skipped", in.Webhook, a.clock(), "event_id", skipped.ID, "event", skipped.Event)
+	e := membership.OperatorEvent("webhook.event_skipped", in.Webhook, a.cfg.Clock(), "event_id", skipped.ID, "event", skipped.Event)
 	e.SubjectType, e.ActorID, e.IP, e.UserAgent = "webhook", by.Name, by.Address, web.Printable(by.UserAgent)
-	a.membership.Record(r.Context(), e)
+	a.cfg.Membership.Record(r.Context(), e)
 	return adminapi.WebhookSkipped{Webhook: in.Webhook, EventID: skipped.ID, Event: skipped.Event}, nil
 }
 
 // skipEvents skips one event, or discards a whole queue. For a queue, the result only says how many events it had.
 func (a *Server) skipEvents(ctx context.Context, in adminapi.WebhookSkip) (*state.AuditEvent, error) {
 	if in.EventID != "all" {
-		return a.webhooks.Skip(ctx, in.Webhook, in.EventID)
+		return a.cfg.Webhooks.Skip(ctx, in.Webhook, in.EventID)
 	}
-	count, err := a.webhooks.Discard(ctx, in.Webhook)
+	count, err := a.cfg.Webhooks.Discard(ctx, in.Webhook)
 	return &state.AuditEvent{ID: in.EventID, Event: fmt.Sprint(count, " events")}, err
 }

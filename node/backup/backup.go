@@ -76,20 +76,7 @@ type Config struct {
 
 // Service takes and restores backups. It is safe for concurrent use.
 type Service struct {
-	self       string
-	version    string
-	cfg        config.Config
-	log        *slog.Logger
-	clock      func() time.Time
-	data       *datadir.Dir
-	fsm        *raftfsm.FSM
-	replica    *consensus.Replica
-	membership *membership.Membership
-	settings   Settings
-	api        func() *authapi.Server
-	limiter    func() *limiter.Limiter
-	clusterID  func() string
-	ready      <-chan struct{}
+	cfg Config
 
 	schedule  *backupSchedule
 	backingUp *wait.Slots // for those who read everything
@@ -98,10 +85,7 @@ type Service struct {
 
 // New returns the backup service of a node. It starts nothing.
 func New(c Config) *Service {
-	sv := &Service{
-		self: c.Self, version: c.Version, cfg: c.Node, log: c.Log, clock: c.Clock, data: c.Data, fsm: c.FSM, replica: c.Replica,
-		membership: c.Membership, settings: c.Settings, api: c.API, limiter: c.Limiter, clusterID: c.ClusterID, ready: c.Ready,
-	}
+	sv := &Service{cfg: c}
 	sv.backingUp = wait.NewSlots(maxBackups)
 	sv.schedule = &backupSchedule{service: sv, config: c.Node.Backup, room: c.Room, began: c.Clock()}
 	return sv
@@ -120,10 +104,10 @@ func (sv *Service) Contents(ctx context.Context) (backupfile.Summary, error) {
 		return backupfile.Summary{}, err
 	}
 	defer done()
-	if err := sv.replica.UpToDate(ctx); err != nil {
+	if err := sv.cfg.Replica.UpToDate(ctx); err != nil {
 		return backupfile.Summary{}, err
 	}
-	m, err := sv.fsm.Moment()
+	m, err := sv.cfg.FSM.Moment()
 	if err != nil {
 		return backupfile.Summary{}, err
 	}
@@ -150,12 +134,12 @@ func (sv *Service) WriteBackup(ctx context.Context, w io.Writer, recipients []ag
 		return backupfile.Header{}, err
 	}
 	var usageUntil time.Time
-	if sv.limiter() != nil && sv.replica.LeaderID() != "" {
-		usageUntil = sv.api().Usage.Collect(ctx)
+	if sv.cfg.Limiter() != nil && sv.cfg.Replica.LeaderID() != "" {
+		usageUntil = sv.cfg.API().Usage.Collect(ctx)
 	}
 	sv.recount(ctx)
-	completeUntil := sv.replica.CompleteUntil()
-	m, err := sv.fsm.Moment()
+	completeUntil := sv.cfg.Replica.CompleteUntil()
+	m, err := sv.cfg.FSM.Moment()
 	if err != nil {
 		return backupfile.Header{}, err
 	}
@@ -171,7 +155,7 @@ func (sv *Service) WriteBackup(ctx context.Context, w io.Writer, recipients []ag
 
 // trusted returns an error if this node's state must not get into a backup, or into the other nodes by a restore.
 func (sv *Service) trusted() error {
-	if sv.replica.Diverged() {
+	if sv.cfg.Replica.Diverged() {
 		return web.NewAdminProblem(http.StatusConflict, "conflict", consensus.ErrDiverged.Error()+": use another node")
 	}
 	return nil
@@ -182,22 +166,22 @@ const recountTimeout = 3 * time.Second
 
 // recount asks all nodes to report what they have spent of their allowances. The backup is taken even if some do not answer.
 func (sv *Service) recount(ctx context.Context) {
-	lim := sv.limiter()
-	if lim == nil || sv.replica.LeaderID() == "" {
+	lim := sv.cfg.Limiter()
+	if lim == nil || sv.cfg.Replica.LeaderID() == "" {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, recountTimeout)
 	defer cancel()
 	if lim.QuotaLog().Recount(ctx) != nil {
-		sv.log.Warn("some nodes did not report their quotas: another cluster that restores this backup counts their allowances as spent",
+		sv.cfg.Log.Warn("some nodes did not report their quotas: another cluster that restores this backup counts their allowances as spent",
 			"component", "backup")
 	}
 }
 
 func (sv *Service) backupHeader(h raftfsm.SnapshotHeader, at time.Time) backupfile.Header {
 	return backupfile.Header{
-		Cluster: sv.cfg.Cluster, ClusterID: h.ClusterID, NodeID: sv.self, Index: h.Index, Term: h.Term,
-		CreatedAt: at.UTC().Truncate(time.Second), WrittenAt: sv.clock().UTC().Truncate(time.Second), Version: sv.version,
+		Cluster: sv.cfg.Node.Cluster, ClusterID: h.ClusterID, NodeID: sv.cfg.Self, Index: h.Index, Term: h.Term,
+		CreatedAt: at.UTC().Truncate(time.Second), WrittenAt: sv.cfg.Clock().UTC().Truncate(time.Second), Version: sv.cfg.Version,
 		Settings: sv.settingsUnder(sv.newestSettings()),
 	}
 }
@@ -217,7 +201,7 @@ func (sv *Service) Stats() Stats {
 	s := sv.schedule
 	return Stats{
 		Readers:    sv.backingUp.Count("backups"),
-		Age:        s.age(sv.clock()),
+		Age:        s.age(sv.cfg.Clock()),
 		LastMillis: s.last.Load(),
 		Failures:   s.failures.Load(),
 		Bytes:      s.size.Load(),

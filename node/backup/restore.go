@@ -64,7 +64,7 @@ type RestoreOptions struct {
 
 // receiveBackup keeps an uploaded backup's snapshot on the disk, checked whole.
 func (sv *Service) receiveBackup(r io.Reader) (file *os.File, header backupfile.Header, contents raftfsm.Contents, err error) {
-	dir, err := sv.data.Sub(datadir.RestoreDir)
+	dir, err := sv.cfg.Data.Sub(datadir.RestoreDir)
 	if err != nil {
 		return nil, header, contents, err
 	}
@@ -116,17 +116,17 @@ func (sv *Service) restore(ctx context.Context, file *os.File, contents raftfsm.
 	within := restoreWithin(info.Size())
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
-	k := sv.replica.Running()
+	k := sv.cfg.Replica.Running()
 	if k == nil || !k.Leads() {
 		return peer.ErrNotLeader
 	}
-	if contents.Level > sv.fsm.Level() {
+	if contents.Level > sv.cfg.FSM.Level() {
 		// The backup may hold what members of an older version cannot read.
-		if _, err := sv.replica.Propose(ctx, consensus.NewRequestID(), state.RaiseLevel{Level: contents.Level}); err != nil {
+		if _, err := sv.cfg.Replica.Propose(ctx, consensus.NewRequestID(), state.RaiseLevel{Level: contents.Level}); err != nil {
 			return err
 		}
 	}
-	if _, err := k.ProposeHere(ctx, sv.clock(), state.Horizon{Until: sv.clock().Add(within).UnixMilli(), Leader: sv.self}); err != nil {
+	if _, err := k.ProposeHere(ctx, sv.cfg.Clock(), state.Horizon{Until: sv.cfg.Clock().Add(within).UnixMilli(), Leader: sv.cfg.Self}); err != nil {
 		return consensus.Unchanged(err)
 	}
 	merge := func() (*os.File, error) {
@@ -139,7 +139,7 @@ func (sv *Service) restore(ctx context.Context, file *os.File, contents raftfsm.
 	if err := k.ReplaceState(ctx, consensus.Replacement{Prepare: merge, Drop: dropFile, Progress: progress, Warn: warn}); err != nil {
 		return err
 	}
-	sv.membership.Spread(ctx, sv.fsm.AppliedIndex())
+	sv.cfg.Membership.Spread(ctx, sv.cfg.FSM.AppliedIndex())
 	return nil
 }
 
@@ -157,7 +157,7 @@ func (sv *Service) mergeBackup(file *os.File, contents raftfsm.Contents, how *ra
 	if err != nil {
 		return nil, err
 	}
-	m, err := sv.fsm.Moment()
+	m, err := sv.cfg.FSM.Moment()
 	if err != nil {
 		return nil, err
 	}
@@ -171,7 +171,7 @@ func (sv *Service) mergeBackup(file *os.File, contents raftfsm.Contents, how *ra
 			dropFile(merged)
 		}
 	}()
-	how.RestoredAt = sv.clock().UnixMilli()
+	how.RestoredAt = sv.cfg.Clock().UnixMilli()
 	how.KeepSigningKeys, err = m.KeepsSigningKeys(contents)
 	if err != nil {
 		return nil, err
@@ -187,7 +187,7 @@ func (sv *Service) mayRestore(o RestoreOptions) error {
 	if err := sv.trusted(); err != nil {
 		return err
 	}
-	m, err := sv.fsm.Moment()
+	m, err := sv.cfg.FSM.Moment()
 	if err != nil {
 		return err
 	}
@@ -204,7 +204,7 @@ func (sv *Service) mayRestore(o RestoreOptions) error {
 
 // countLoss returns what the cluster has and a received backup lacks, or nil if the cluster is empty.
 func (sv *Service) countLoss(file *os.File, contents raftfsm.Contents) (*adminapi.RestoreLoss, error) {
-	m, err := sv.fsm.Moment()
+	m, err := sv.cfg.FSM.Moment()
 	if err != nil {
 		return nil, err
 	}
@@ -253,21 +253,21 @@ func (sv *Service) Restore(ctx context.Context, by operator.Operator, options Re
 		}
 		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_backup", "the backup was taken before its cluster had formed")
 	}
-	if err := sv.api().Operator.OpensSecrets(contents.Secrets); err != nil {
+	if err := sv.cfg.API().Operator.OpensSecrets(contents.Secrets); err != nil {
 		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_backup",
 			"its secrets are sealed under a key that this node does not hold: put the secrets.key of the backup's cluster into secrets.previous_key_file on every node, reload them, and restore again")
 	}
 	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
 	progress("comparing the backup with the cluster")
-	if err := sv.replica.UpToDate(ctx); err != nil {
+	if err := sv.cfg.Replica.UpToDate(ctx); err != nil {
 		return nil, consensus.Unchanged(err)
 	}
 	if err := sv.mayRestore(options); err != nil {
 		return nil, err
 	}
-	restored := &adminapi.Restored{Cluster: sv.clusterID(), From: header, Holds: backupfile.Summarize(contents)}
-	restored.SettingsConflicts, restored.Notes = sv.settings.CheckBackup(ctx, contents.Settings)
+	restored := &adminapi.Restored{Cluster: sv.cfg.ClusterID(), From: header, Holds: backupfile.Summarize(contents)}
+	restored.SettingsConflicts, restored.Notes = sv.cfg.Settings.CheckBackup(ctx, contents.Settings)
 	restored.DifferingSettings = differences(header, sv.settingsUnder(contents.Settings))
 	restored.Lost, err = sv.countLoss(file, contents)
 	switch {
@@ -279,17 +279,17 @@ func (sv *Service) Restore(ctx context.Context, by operator.Operator, options Re
 		return nil, askToConfirm(restored)
 	}
 	// The guard of the level would ask only after the leadership has moved.
-	have := sv.fsm.Level()
+	have := sv.cfg.FSM.Level()
 	if options.KeepLevel && have >= state.Floor && have < contents.Level {
 		return nil, replica.AskBeforeRise(have, contents.Level)
 	}
 	if len(restored.DifferingSettings) > 0 {
-		sv.log.Warn("settings differ from those of the backup's node", "component", "backup", "settings", strings.Join(restored.DifferingSettings, ", "))
+		sv.cfg.Log.Warn("settings differ from those of the backup's node", "component", "backup", "settings", strings.Join(restored.DifferingSettings, ", "))
 		warn(adminapi.DifferingSettingsWarning(restored.DifferingSettings))
 	}
-	if sv.replica.LeaderID() != sv.self {
+	if sv.cfg.Replica.LeaderID() != sv.cfg.Self {
 		// The leader merges the backup, and the file is on this node.
-		_, err := sv.membership.TransferLeader(ctx, by, adminapi.TransferLeader{Node: sv.self})
+		_, err := sv.cfg.Membership.TransferLeader(ctx, by, adminapi.TransferLeader{Node: sv.cfg.Self})
 		if errors.Is(err, state.ErrUnknown) { // that concerns only the leadership
 			return nil, consensus.Unchanged(errors.New("this node has not become the leader"))
 		}
@@ -303,28 +303,28 @@ func (sv *Service) Restore(ctx context.Context, by operator.Operator, options Re
 		how.UsageUntil = header.UsageCompleteUntil.UnixMilli()
 	}
 	if options.RevokeSessions {
-		how.EndSessionsAt = sv.clock().UnixMilli()
+		how.EndSessionsAt = sv.cfg.Clock().UnixMilli()
 	}
-	event := membership.OperatorEvent("cluster.restored", sv.self, sv.clock(), "from", header.ClusterID, "index", strconv.FormatUint(header.Index, 10),
+	event := membership.OperatorEvent("cluster.restored", sv.cfg.Self, sv.cfg.Clock(), "from", header.ClusterID, "index", strconv.FormatUint(header.Index, 10),
 		"made_at", header.CreatedAt.Format(time.RFC3339), "sessions_ended", strconv.FormatBool(options.RevokeSessions))
 	if restored.Lost != nil {
 		event.Detail = append(event.Detail, state.Pair{Name: "lost", Value: restored.Lost.String()})
 	}
 	event.ActorID, event.IP = by.Name, by.Address
 	how.Event = &event
-	sv.log.Warn("restoring a backup", "component", "backup", "of", header.ClusterID, "index", header.Index, "made", header.CreatedAt)
+	sv.cfg.Log.Warn("restoring a backup", "component", "backup", "of", header.ClusterID, "index", header.Index, "made", header.CreatedAt)
 	err = sv.restore(ctx, file, contents, &how, warn, progress)
 	if errors.Is(err, state.ErrUnknown) {
-		sv.log.Error("the outcome of the restore is unknown", "component", "backup", "error", err)
+		sv.cfg.Log.Error("the outcome of the restore is unknown", "component", "backup", "error", err)
 		return nil, err
 	}
 	if err != nil {
-		sv.log.Error("backup not restored", "component", "backup", "error", err)
+		sv.cfg.Log.Error("backup not restored", "component", "backup", "error", err)
 		return nil, err
 	}
-	sv.log.Warn("backup restored", "component", "backup", "of", header.ClusterID, "index", header.Index)
+	sv.cfg.Log.Warn("backup restored", "component", "backup", "of", header.ClusterID, "index", header.Index)
 	restored.SigningKeysKept = how.KeepSigningKeys
-	if restored.SettingsConflicts != nil && sv.settings.ReplaceRestored(ctx, contents.Settings) {
+	if restored.SettingsConflicts != nil && sv.cfg.Settings.ReplaceRestored(ctx, contents.Settings) {
 		restored.SettingsConflicts = nil
 	}
 	return restored, nil

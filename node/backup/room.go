@@ -22,7 +22,7 @@ type roomWriter struct {
 
 // Write implements io.Writer.
 func (w roomWriter) Write(p []byte) (int, error) {
-	if err := w.sv.replica.TemporaryRoom(w.file, int64(len(p))); err != nil {
+	if err := w.sv.cfg.Replica.TemporaryRoom(w.file, int64(len(p))); err != nil {
 		return 0, err
 	}
 	return w.file.Write(p)

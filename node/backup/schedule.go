@@ -49,11 +49,11 @@ type backupSchedule struct {
 // run writes a backup whenever one is due, until ctx ends.
 func (s *backupSchedule) run(ctx context.Context) {
 	select {
-	case <-s.service.ready: // before that it would only fail
+	case <-s.service.cfg.Ready: // before that it would only fail
 	case <-ctx.Done():
 		return
 	}
-	log := s.service.log.With("component", "backup", "dir", s.config.Dir)
+	log := s.service.cfg.Log.With("component", "backup", "dir", s.config.Dir)
 	if err := s.lookAround(); err != nil {
 		log.Warn("directory of backups not read", "error", err)
 	}
@@ -91,7 +91,7 @@ func (s *backupSchedule) run(ctx context.Context) {
 
 // due returns the time until the next backup.
 func (s *backupSchedule) due() time.Duration {
-	now, last := s.service.clock(), s.last.Load()
+	now, last := s.service.cfg.Clock(), s.last.Load()
 	if last == 0 || last > now.UnixMilli() { // the clock was set back: its time means nothing
 		return 0
 	}
@@ -113,10 +113,10 @@ func (s *backupSchedule) age(now time.Time) time.Duration {
 }
 
 // prefix returns what the names of this cluster's backups begin with. Other nodes and clusters may share the directory.
-func (s *backupSchedule) prefix() string { return backupPrefix + s.service.clusterID() + "-" }
+func (s *backupSchedule) prefix() string { return backupPrefix + s.service.cfg.ClusterID() + "-" }
 
 // own returns the prefix of the backups that this node writes.
-func (s *backupSchedule) own() string { return s.prefix() + s.service.self + "-" }
+func (s *backupSchedule) own() string { return s.prefix() + s.service.cfg.Self + "-" }
 
 // list returns the cluster's backups in the directory, oldest first.
 func (s *backupSchedule) list() (backups []storedBackup, err error) {
@@ -150,9 +150,9 @@ func (s *backupSchedule) lookAround() error {
 	if err != nil {
 		return err
 	}
-	now := s.service.clock()
+	now := s.service.cfg.Clock()
 	for _, b := range backups {
-		if b.node == s.service.self && !b.at.After(now) {
+		if b.node == s.service.cfg.Self && !b.at.After(now) {
 			s.last.Store(b.at.UnixMilli())
 		}
 	}
@@ -175,20 +175,20 @@ func (s *backupSchedule) write(ctx context.Context) error {
 	}
 	defer done()
 	// A stale backup that looks new would be noticed only when it is needed.
-	if err := s.service.replica.UpToDate(ctx); err != nil {
+	if err := s.service.cfg.Replica.UpToDate(ctx); err != nil {
 		return err
 	}
-	if err := s.service.data.MakeOutside(s.config.Dir); err != nil {
+	if err := s.service.cfg.Data.MakeOutside(s.config.Dir); err != nil {
 		return err
 	}
-	began, written := time.Now(), s.service.clock()
+	began, written := time.Now(), s.service.cfg.Clock()
 	now := written.UTC().Truncate(time.Second)
 	path := filepath.Join(s.config.Dir, s.own()+now.Format(backupTimeLayout)+backupSuffix)
 	file, err := os.OpenFile(path+backupTemporary, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
-	s.service.data.Give(file.Name())
+	s.service.cfg.Data.Give(file.Name())
 	out := &boundedWriter{file: file, ctx: ctx, room: s.room}
 	err = durable.Replace(path, file, func() error {
 		_, err := s.service.WriteBackup(ctx, &backupfile.Paced{File: out}, recipients)
@@ -212,9 +212,9 @@ func (s *backupSchedule) prune() error {
 	}
 	r := retention{
 		keep: s.config.Keep, interval: time.Duration(s.config.Interval), last: time.UnixMilli(s.last.Load()),
-		own: append(slices.Clone(s.service.data.FormerIDs), s.service.self),
+		own: append(slices.Clone(s.service.cfg.Data.FormerIDs), s.service.cfg.Self),
 	}
-	for _, m := range s.service.membership.Members() {
+	for _, m := range s.service.cfg.Membership.Members() {
 		r.members = append(r.members, m.ID)
 	}
 	for _, b := range slices.Concat(r.surplus(backups), r.abandoned(backups)) {

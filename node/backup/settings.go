@@ -13,12 +13,12 @@ import (
 
 // settingsUnder describes what is in force on this node under a version of the live settings.
 func (sv *Service) settingsUnder(stored state.Settings) *backupfile.Settings {
-	return &backupfile.Settings{Edition: peer.Edition, Digests: sv.settings.DigestsUnder(stored)}
+	return &backupfile.Settings{Edition: peer.Edition, Digests: sv.cfg.Settings.DigestsUnder(stored)}
 }
 
 // newestSettings returns the newest stored version, or the zero value.
 func (sv *Service) newestSettings() state.Settings {
-	if kept := sv.fsm.Settings(); len(kept) > 0 {
+	if kept := sv.cfg.FSM.Settings(); len(kept) > 0 {
 		return kept[len(kept)-1]
 	}
 	return state.Settings{}

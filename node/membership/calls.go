@@ -75,7 +75,7 @@ const admitTimeout = 500 * time.Millisecond
 
 // Admit is the [peer.AdmitFunc] of a node.
 func (ms *Membership) Admit(ctx context.Context, who peer.Callers, caller string) error {
-	k := ms.replica.Running()
+	k := ms.cfg.Replica.Running()
 	leads := k != nil && k.Leads()
 	switch {
 	case who == peer.MembersAtLeader && !leads:
@@ -85,7 +85,7 @@ func (ms *Membership) Admit(ctx context.Context, who peer.Callers, caller string
 	case !leads: // the caller may have joined a moment ago
 		ctx, cancel := context.WithTimeout(ctx, admitTimeout)
 		defer cancel()
-		err := ms.replica.Freshness().CatchUp(ctx)
+		err := ms.cfg.Replica.Freshness().CatchUp(ctx)
 		if ms.isMember(caller) {
 			return nil
 		}
@@ -102,7 +102,7 @@ var errNotMember = &peer.RefusedError{Reason: "not a member of the cluster"}
 func (ms *Membership) isMember(id string) bool {
 	members := ms.Members()
 	if len(members) == 0 {
-		return ms.network.Book().IsServer(id)
+		return ms.cfg.Network.Book().IsServer(id)
 	}
 	return slices.ContainsFunc(members, func(m datadir.Member) bool { return m.ID == id })
 }

@@ -62,7 +62,7 @@ func (ms *Membership) cleanUp(ctx context.Context, k *consensus.Raft) error {
 	if err != nil {
 		return err
 	}
-	usual := ms.cfg.Membership.DeadServerCleanup.D()
+	usual := ms.cfg.Node.Membership.DeadServerCleanup.D()
 	_, err = ms.removeDead(ctx, k, servers, func(m datadir.Member) time.Duration {
 		switch {
 		case ms.addressTaken(servers, m):
@@ -77,12 +77,12 @@ func (ms *Membership) cleanUp(ctx context.Context, k *consensus.Raft) error {
 
 // grace returns how long a member may be dead if a new node needs its place. 0 means for ever.
 func (ms *Membership) grace() time.Duration {
-	return min(ms.cfg.Membership.DeadServerCleanup.D(), graceFactor*ms.cfg.Limits.DeadAfter.D())
+	return min(ms.cfg.Node.Membership.DeadServerCleanup.D(), graceFactor*ms.cfg.Node.Limits.DeadAfter.D())
 }
 
 // removeDead removes the member that a cleaner chooses, and reports whether there was one.
 func (ms *Membership) removeDead(ctx context.Context, k *consensus.Raft, servers []datadir.Member, after func(datadir.Member) time.Duration) (bool, error) {
-	c := cleaner{after: after, minVoters: ms.cfg.Membership.MinVoters, dead: func(id string) time.Duration { return ms.deadFor(k, id) }}
+	c := cleaner{after: after, minVoters: ms.cfg.Node.Membership.MinVoters, dead: func(id string) time.Duration { return ms.deadFor(k, id) }}
 	target, dead, ok := c.next(ms.self, servers)
 	if !ok || ms.Answers(ctx, target.ID) { // a starting node answers before its Raft and gossip run
 		return false, nil
@@ -92,14 +92,14 @@ func (ms *Membership) removeDead(ctx context.Context, k *consensus.Raft, servers
 	}
 	ms.cleaned.Add(1)
 	silence := dead.Round(time.Second).String()
-	ms.log.Warn("dead node removed", "removed", target.ID, "voter", target.Voter, "silent", silence)
-	ms.Record(ctx, OperatorEvent("cluster.node_removed", target.ID, ms.clock(), "how", "dead", "silent", silence))
+	ms.cfg.Log.Warn("dead node removed", "removed", target.ID, "voter", target.Voter, "silent", silence)
+	ms.Record(ctx, OperatorEvent("cluster.node_removed", target.ID, ms.cfg.Clock(), "how", "dead", "silent", silence))
 	return true, nil
 }
 
 // onlyDeadHoldLevel reports whether the cluster's level could rise if the dead members were removed.
 func (ms *Membership) onlyDeadHoldLevel(ctx context.Context, k *consensus.Raft, servers []datadir.Member) bool {
-	level := ms.fsm.Level()
+	level := ms.cfg.FSM.Level()
 	if level >= state.Level {
 		return false
 	}
@@ -109,7 +109,7 @@ func (ms *Membership) onlyDeadHoldLevel(ctx context.Context, k *consensus.Raft, 
 
 // addressOf returns the peer address at which a member was last known.
 func (ms *Membership) addressOf(m datadir.Member) string {
-	if address, err := ms.network.Book().Peer(m.ID); err == nil {
+	if address, err := ms.cfg.Network.Book().Peer(m.ID); err == nil {
 		return address
 	}
 	return m.Address
@@ -152,7 +152,7 @@ func (ms *Membership) makeRoom(ctx context.Context, k *consensus.Raft, servers [
 		return err
 	}
 	full := fmt.Sprintf("the cluster has %d members already", len(servers))
-	if ms.grace() > 0 && slices.ContainsFunc(servers, func(m datadir.Member) bool { return m.ID != ms.self && !ms.gossip.IsAlive(m.ID) }) {
+	if ms.grace() > 0 && slices.ContainsFunc(servers, func(m datadir.Member) bool { return m.ID != ms.self && !ms.cfg.Gossip.IsAlive(m.ID) }) {
 		return &peer.NotYetError{Reason: fmt.Sprintf("%s, and none has been dead for %s", full, ms.grace())}
 	}
 	return &peer.RefusedError{Reason: full}
@@ -164,5 +164,5 @@ func (ms *Membership) deadFor(k *consensus.Raft, id string) time.Duration {
 	if _, silent := k.SilentSince(id); !silent {
 		return 0
 	}
-	return ms.gossip.LostFor(id)
+	return ms.cfg.Gossip.LostFor(id)
 }

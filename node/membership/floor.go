@@ -66,8 +66,8 @@ func oldPeerAt(ctx context.Context, network *peer.Network, entries []string, clu
 // ReachFloor returns once this node has applied a level that it can serve. It asks the leader for the rise, because a leader of the
 // previous release would wait ten minutes.
 func (ms *Membership) ReachFloor(ctx context.Context, k *consensus.Raft) error {
-	for ms.fsm.Level() < state.Floor {
-		_, err := ms.replica.Propose(ctx, consensus.NewRequestID(), state.RaiseLevel{Level: state.Floor})
+	for ms.cfg.FSM.Level() < state.Floor {
+		_, err := ms.cfg.Replica.Propose(ctx, consensus.NewRequestID(), state.RaiseLevel{Level: state.Floor})
 		if err == nil {
 			continue
 		}
@@ -84,7 +84,7 @@ func (ms *Membership) ReachFloor(ctx context.Context, k *consensus.Raft) error {
 
 // FloorError returns why the node does not serve at its level, or nil.
 func (ms *Membership) FloorError() error {
-	level, trouble := ms.fsm.Level(), ms.floorTrouble.Load()
+	level, trouble := ms.cfg.FSM.Level(), ms.floorTrouble.Load()
 	switch {
 	case level >= state.Floor:
 		return nil
@@ -112,7 +112,7 @@ func (ms *Membership) yieldToOlder(ctx context.Context, k *consensus.Raft) {
 // mayForce reports whether the level may rise without the silent members. common is the highest level that all others know.
 // The caller holds ms.levels.
 func (ms *Membership) mayForce(common uint64) bool {
-	if ms.fsm.Level() >= state.Floor {
+	if ms.cfg.FSM.Level() >= state.Floor {
 		return false
 	}
 	if ms.blockedSince.IsZero() {

@@ -34,30 +34,30 @@ type Found struct {
 // newFormer creates the former and the joiner early, so that the first hello can report their status.
 func (ms *Membership) newFormer(logger *slog.Logger) {
 	ms.former = &former{
-		self: ms.self, address: ms.network.Self().Peer, cluster: ms.cfg.Cluster, initial: ms.cfg.InitialMembers,
-		count: ms.cfg.InitialCount, others: ms.cfg.Join, expand: ms.network.Discovery().Expand,
-		data: ms.data, hello: ms.network.Client().Hello, learn: ms.learn, log: logger,
+		self: ms.self, address: ms.cfg.Network.Self().Peer, cluster: ms.cfg.Node.Cluster, initial: ms.cfg.Node.InitialMembers,
+		count: ms.cfg.Node.InitialCount, others: ms.cfg.Node.Join, expand: ms.cfg.Network.Discovery().Expand,
+		data: ms.cfg.Data, hello: ms.cfg.Network.Client().Hello, learn: ms.learn, log: logger,
 	}
 	ms.joiner = &joiner{
-		self: ms.network.Self().Peer, targets: slices.Concat(ms.cfg.Join, ms.cfg.InitialMembers),
-		expand: ms.network.Discovery().Expand, log: logger,
+		self: ms.cfg.Network.Self().Peer, targets: slices.Concat(ms.cfg.Node.Join, ms.cfg.Node.InitialMembers),
+		expand: ms.cfg.Network.Discovery().Expand, log: logger,
 		join: func(ctx context.Context, target string, req joinRequest) (joinReply, error) {
-			reply, err := callJoin(ctx, ms.network.Client(), target, req)
+			reply, err := callJoin(ctx, ms.cfg.Network.Client(), target, req)
 			if errors.Is(err, peer.ErrNotLeader) {
 				// The asked node knows where the leader is.
-				if hello, err := ms.network.Client().Hello(ctx, target); err == nil {
+				if hello, err := ms.cfg.Network.Client().Hello(ctx, target); err == nil {
 					ms.learn(hello)
 				}
 			}
 			return reply, err
 		},
-		leader: ms.replica.LeaderID,
+		leader: ms.cfg.Replica.LeaderID,
 		heard:  ms.heardNodes,
 		rivals: ms.rivalClusters,
 		learn: func(reply joinReply) {
-			ms.network.Book().SetServers(reply.Servers)
+			ms.cfg.Network.Book().SetServers(reply.Servers)
 			for _, a := range reply.Infos {
-				ms.network.Book().Hear(a)
+				ms.cfg.Network.Book().Hear(a)
 			}
 		},
 	}
@@ -65,19 +65,19 @@ func (ms *Membership) newFormer(logger *slog.Logger) {
 
 // heardNodes returns the nodes that have told their addresses. Some may be of another cluster, so a node that has one asks none.
 func (ms *Membership) heardNodes() []string {
-	if ms.replica.Running() != nil {
+	if ms.cfg.Replica.Running() != nil {
 		return nil
 	}
-	return ms.network.Book().Heard(ms.self)
+	return ms.cfg.Network.Book().Heard(ms.self)
 }
 
 // rivalClusters returns what a new node waits for if its addresses lead to a cluster and to a recovery of it, and otherwise "".
 // Only an operator knows which has the right data. In the other one, this node would accept revoked keys.
 func (ms *Membership) rivalClusters(ctx context.Context) string {
-	if ms.replica.Running() != nil {
+	if ms.cfg.Replica.Running() != nil {
 		return ""
 	}
-	answers := ms.network.Probe(ctx, peer.Probe{Entries: ms.joiner.targets, Skip: []string{ms.network.Self().Peer}, Timeout: probeTimeout})
+	answers := ms.cfg.Network.Probe(ctx, peer.Probe{Entries: ms.joiner.targets, Skip: []string{ms.cfg.Network.Self().Peer}, Timeout: probeTimeout})
 	slices.SortFunc(answers, func(a, b peer.Answer) int { return cmp.Compare(a.Address, b.Address) })
 	for i, a := range answers {
 		for _, b := range answers[:i] {
@@ -92,13 +92,13 @@ func (ms *Membership) rivalClusters(ctx context.Context) string {
 
 // learn records the addresses in a peer's hello. Before Raft runs, it ends the node if the hello comes from a twin.
 func (ms *Membership) learn(reply peer.Hello) {
-	if err := ms.twinOf(reply); err != nil && ms.replica.Running() == nil {
-		ms.fail(err)
+	if err := ms.twinOf(reply); err != nil && ms.cfg.Replica.Running() == nil {
+		ms.cfg.Fail(err)
 		return
 	}
-	ms.network.Book().Hear(peer.Addr{ID: reply.NodeID, Peer: reply.Peer, Gossip: reply.Gossip})
-	if len(reply.Servers) > 0 && ms.replica.Running() == nil {
-		ms.network.Book().SetServers(reply.Servers)
+	ms.cfg.Network.Book().Hear(peer.Addr{ID: reply.NodeID, Peer: reply.Peer, Gossip: reply.Gossip})
+	if len(reply.Servers) > 0 && ms.cfg.Replica.Running() == nil {
+		ms.cfg.Network.Book().SetServers(reply.Servers)
 	}
 }
 
@@ -106,8 +106,8 @@ func (ms *Membership) learn(reply peer.Hello) {
 func (ms *Membership) Waiting() string {
 	w := cmp.Or(ms.joiner.waiting(), ms.former.waiting())
 	// If the address is mistyped, no cluster forms, and the node waits for ever.
-	if len(ms.cfg.Join) == 0 && !ms.forms() {
-		return fmt.Sprintf("%s; initial_members does not list this node, %s, so it can only join", cmp.Or(w, "a running cluster"), ms.network.Self().Peer)
+	if len(ms.cfg.Node.Join) == 0 && !ms.forms() {
+		return fmt.Sprintf("%s; initial_members does not list this node, %s, so it can only join", cmp.Or(w, "a running cluster"), ms.cfg.Network.Self().Peer)
 	}
 	return w
 }
@@ -115,27 +115,27 @@ func (ms *Membership) Waiting() string {
 // Find decides how this node begins: as the member that it was, by forming the cluster with the other initial
 // members, or by joining one.
 func (ms *Membership) Find(ctx context.Context) (Found, error) {
-	agreed, err := ms.data.Formation()
+	agreed, err := ms.cfg.Data.Formation()
 	if err != nil {
 		return Found{}, err
 	}
-	mark, err := ms.data.Membership()
+	mark, err := ms.cfg.Data.Membership()
 	if err != nil {
 		return Found{}, err
 	}
-	rejoin, err := ms.data.Rejoin()
+	rejoin, err := ms.cfg.Data.Rejoin()
 	if err != nil {
 		return Found{}, err
 	}
 	if rejoin != nil { // such a node must not form a second cluster
-		ms.joiner.targets = slices.Concat(ms.cfg.Join, rejoin.Peers, ms.cfg.InitialMembers)
+		ms.joiner.targets = slices.Concat(ms.cfg.Node.Join, rejoin.Peers, ms.cfg.Node.InitialMembers)
 		ms.demoted.Store(rejoin.Demoted)
 	}
 	if mark != nil {
 		return Found{ClusterID: mark.ClusterID, formation: agreed, Member: true}, nil
 	}
-	if len(ms.cfg.InitialMembers) > 0 && !ms.forms() {
-		ms.log.Info("not among initial_members as written there: joining", "address", ms.network.Self().Peer)
+	if len(ms.cfg.Node.InitialMembers) > 0 && !ms.forms() {
+		ms.cfg.Log.Info("not among initial_members as written there: joining", "address", ms.cfg.Network.Self().Peer)
 	}
 	if ms.forms() && rejoin == nil && (agreed == nil || !agreed.Joining) {
 		if agreed != nil {
@@ -148,9 +148,9 @@ func (ms *Membership) Find(ctx context.Context) (Found, error) {
 		if !errors.Is(err, errExists) {
 			return Found{}, err
 		}
-		ms.log.Info("the cluster exists already: joining it")
+		ms.cfg.Log.Info("the cluster exists already: joining it")
 	}
-	if err := oldPeerAt(ctx, ms.network, slices.Concat(ms.cfg.Join, ms.cfg.InitialMembers), ""); err != nil {
+	if err := oldPeerAt(ctx, ms.cfg.Network, slices.Concat(ms.cfg.Node.Join, ms.cfg.Node.InitialMembers), ""); err != nil {
 		return Found{}, err
 	}
 	reply, err := ms.joiner.ask(ctx, func() joinRequest {
@@ -162,7 +162,7 @@ func (ms *Membership) Find(ctx context.Context) (Found, error) {
 	// Store only the addresses now. The membership marker follows once the log has entries, because an empty log beside the
 	// marker counts as lost.
 	heard := &datadir.Formation{Version: 1, ClusterID: reply.ClusterID, Members: reply.Servers, Joining: true}
-	if err := ms.data.SetFormation(heard); err != nil {
+	if err := ms.cfg.Data.SetFormation(heard); err != nil {
 		return Found{}, err
 	}
 	return Found{ClusterID: reply.ClusterID, formation: heard, Joining: true, joinIndex: reply.Index}, nil
@@ -172,7 +172,7 @@ func (ms *Membership) Find(ctx context.Context) (Found, error) {
 // runs with this node's id. seenAt is the highest index that a member has seen this node apply, or 0.
 func (ms *Membership) Prepare(ctx context.Context, found Found) (seenAt uint64, err error) {
 	if found.formation != nil {
-		ms.network.Book().SetServers(found.formation.Members)
+		ms.cfg.Network.Book().SetServers(found.formation.Members)
 	}
 	if !found.Member {
 		return 0, nil
@@ -192,22 +192,22 @@ func (ms *Membership) Prepare(ctx context.Context, found Found) (seenAt uint64, 
 // forms reports whether this node may be an initial member. Any other node only joins, so a copied file never forms a second
 // cluster.
 func (ms *Membership) forms() bool {
-	initial := ms.cfg.InitialMembers
+	initial := ms.cfg.Node.InitialMembers
 	if len(initial) == 0 {
 		return false
 	}
 	// Without an advertised address to compare, only the members' answers show whether one of the names leads here.
-	unnamed := ms.cfg.Peer.Advertise == "" && len(ms.cfg.Join) == 0
-	return ms.cfg.InitialCount > 0 || unnamed || slices.Contains(initial, ms.network.Self().Peer)
+	unnamed := ms.cfg.Node.Peer.Advertise == "" && len(ms.cfg.Node.Join) == 0
+	return ms.cfg.Node.InitialCount > 0 || unnamed || slices.Contains(initial, ms.cfg.Network.Self().Peer)
 }
 
 // ListsOnlyItself reports whether this node would form a cluster alone if its data directory were empty, without asking another node.
 func (ms *Membership) ListsOnlyItself() bool {
-	initial := ms.cfg.InitialMembers
-	if !ms.forms() || len(initial) > 1 || ms.cfg.InitialCount > 1 {
+	initial := ms.cfg.Node.InitialMembers
+	if !ms.forms() || len(initial) > 1 || ms.cfg.Node.InitialCount > 1 {
 		return false
 	}
-	return !slices.ContainsFunc(ms.cfg.Join, func(entry string) bool { return entry != initial[0] })
+	return !slices.ContainsFunc(ms.cfg.Node.Join, func(entry string) bool { return entry != initial[0] })
 }
 
 // FinishJoin waits until a joining node has caught up, then asks for its vote if membership.voter is set. It resumes a join
@@ -215,14 +215,14 @@ func (ms *Membership) ListsOnlyItself() bool {
 func (ms *Membership) FinishJoin(ctx context.Context, k *consensus.Raft, found Found) error {
 	if found.Joining {
 		ms.joiner.setStatus("the log up to entry %d", found.joinIndex)
-		if err := ms.fsm.WaitApplied(ctx, found.joinIndex); err != nil {
+		if err := ms.cfg.FSM.WaitApplied(ctx, found.joinIndex); err != nil {
 			return err
 		}
-		if err := ms.data.SetMembership(found.ClusterID, ms.clock(), false); err != nil {
+		if err := ms.cfg.Data.SetMembership(found.ClusterID, ms.cfg.Clock(), false); err != nil {
 			return err
 		}
 	}
-	mark, err := ms.data.Membership()
+	mark, err := ms.cfg.Data.Membership()
 	if err != nil {
 		return err
 	}
@@ -231,28 +231,28 @@ func (ms *Membership) FinishJoin(ctx context.Context, k *consensus.Raft, found F
 		return err
 	}
 	votes := slices.ContainsFunc(servers, func(s datadir.Member) bool { return s.ID == ms.self && s.Voter })
-	if votes && !ms.cfg.Membership.Voter {
-		ms.log.Warn("this node votes, though membership.voter is false: that is asked for when a node joins; sluice cluster demote changes it")
+	if votes && !ms.cfg.Node.Membership.Voter {
+		ms.cfg.Log.Warn("this node votes, though membership.voter is false: that is asked for when a node joins; sluice cluster demote changes it")
 	}
-	if mark != nil && !mark.Settled && !votes && ms.cfg.Membership.Voter && !ms.demoted.Load() {
+	if mark != nil && !mark.Settled && !votes && ms.cfg.Node.Membership.Voter && !ms.demoted.Load() {
 		_, err = ms.joiner.ask(ctx, func() joinRequest {
-			return ms.joinRequest(joinRequest{Voter: true, Applied: ms.fsm.AppliedIndex()})
+			return ms.joinRequest(joinRequest{Voter: true, Applied: ms.cfg.FSM.AppliedIndex()})
 		})
 		if err != nil {
 			return err
 		}
 	}
 	if found.Joining {
-		ms.log.Info("joined the cluster", "cluster_id", found.ClusterID)
+		ms.cfg.Log.Info("joined the cluster", "cluster_id", found.ClusterID)
 	}
 	ms.awaitsVote.Store(true)
-	ms.spawn(func() { ms.watchVote(ctx) })
-	return ms.data.Settle()
+	ms.cfg.Spawn(func() { ms.watchVote(ctx) })
+	return ms.cfg.Data.Settle()
 }
 
 // serveJoin adds a node, as the leader. Raft serializes the changes of the configuration.
 func (ms *Membership) serveJoin(ctx context.Context, caller string, req joinRequest) (joinReply, error) {
-	k := ms.replica.Running()
+	k := ms.cfg.Replica.Running()
 	if k == nil || !k.Leads() {
 		return joinReply{}, peer.ErrNotLeader
 	}
@@ -270,7 +270,7 @@ func (ms *Membership) serveJoin(ctx context.Context, caller string, req joinRequ
 	}
 	ms.levels.Lock()
 	defer ms.levels.Unlock()
-	if level := max(ms.fsm.Level(), state.Floor); LevelOf(req.Level) < level {
+	if level := max(ms.cfg.FSM.Level(), state.Floor); LevelOf(req.Level) < level {
 		return joinReply{}, &peer.RefusedError{Reason: fmt.Sprintf("the cluster is of level %d, and this version knows levels up to %d: start a newer one", level, LevelOf(req.Level))}
 	}
 	ms.votes.Lock()
@@ -298,7 +298,7 @@ func (ms *Membership) serveJoin(ctx context.Context, caller string, req joinRequ
 		if index, err = k.AddNonvoter(ctx, caller, req.Address); err != nil {
 			return joinReply{}, consensus.Classify(err)
 		}
-		ms.log.Info("node taken in", "joined", caller, "address", req.Address)
+		ms.cfg.Log.Info("node taken in", "joined", caller, "address", req.Address)
 	case !known:
 		return joinReply{}, &peer.RefusedError{Reason: "ask to be taken in first"}
 	case ms.recordOf(caller).ID == "":
@@ -323,15 +323,15 @@ func (ms *Membership) serveJoin(ctx context.Context, caller string, req joinRequ
 		if index, err = k.AddVoter(ctx, caller, req.Address); err != nil {
 			return joinReply{}, consensus.Classify(err)
 		}
-		ms.log.Info("node votes", "joined", caller)
+		ms.cfg.Log.Info("node votes", "joined", caller)
 	}
 	if servers, err = k.Servers(); err != nil {
 		return joinReply{}, err
 	}
-	reply := joinReply{ClusterID: ms.clusterID(), Servers: servers, Index: index}
+	reply := joinReply{ClusterID: ms.cfg.ClusterID(), Servers: servers, Index: index}
 	for _, s := range servers {
-		a := peer.Addr{ID: s.ID, Gossip: ms.network.Book().Gossip(s.ID)}
-		if a.Peer, err = ms.network.Book().Peer(s.ID); err != nil {
+		a := peer.Addr{ID: s.ID, Gossip: ms.cfg.Network.Book().Gossip(s.ID)}
+		if a.Peer, err = ms.cfg.Network.Book().Peer(s.ID); err != nil {
 			a.Peer = s.Address
 		}
 		reply.Infos = append(reply.Infos, a)
@@ -344,8 +344,8 @@ var errSealing = fmt.Errorf("%w: secrets at rest may still be sealed under a key
 
 // joinRequest adds this node's address, keys, level, name and edition to req.
 func (ms *Membership) joinRequest(req joinRequest) joinRequest {
-	ring := ms.sealer.Ring()
-	req.Address, req.Key, req.Keys, req.Level = ms.network.Self().Peer, ring.Configured().Fingerprint(), ring.Fingerprints(), state.Level
+	ring := ms.cfg.Sealer.Ring()
+	req.Address, req.Key, req.Keys, req.Level = ms.cfg.Network.Self().Peer, ring.Configured().Fingerprint(), ring.Fingerprints(), state.Level
 	req.Name, req.Edition = ms.chosenName(), peer.Edition
 	return req
 }
@@ -356,9 +356,9 @@ func (ms *Membership) opens(keys [][]byte) (fresh, all bool) {
 	holds := func(fingerprint []byte) bool {
 		return slices.ContainsFunc(keys, func(key []byte) bool { return bytes.Equal(key, fingerprint) })
 	}
-	ring := ms.sealer.Ring()
+	ring := ms.cfg.Sealer.Ring()
 	fresh, all = holds(ring.InUse().Fingerprint()), true
-	if r, ok := ms.operator().Resealing(); !ok || !r.Done {
+	if r, ok := ms.cfg.Operator().Resealing(); !ok || !r.Done {
 		for _, fingerprint := range ring.Fingerprints() {
 			all = all && holds(fingerprint)
 		}

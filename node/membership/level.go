@@ -23,7 +23,7 @@ func LevelOf(said uint64) uint64 { return max(said, 1) }
 // on the leader, and raises the cluster's level if the command needs that.
 func (ms *Membership) MayCommit(ctx context.Context, k *consensus.Raft, envelope []byte) error {
 	command := state.TypeOf(envelope)
-	if ms.fsm.Level() < state.Floor && command != state.TypeBarrier && command != state.TypeRaiseLevel {
+	if ms.cfg.FSM.Level() < state.Floor && command != state.TypeBarrier && command != state.TypeRaiseLevel {
 		return errBelowFloor
 	}
 	level := state.LevelOf(command)
@@ -36,7 +36,7 @@ func (ms *Membership) MayCommit(ctx context.Context, k *consensus.Raft, envelope
 			level = max(level, raise.Level)
 		}
 	}
-	if level <= ms.fsm.Level() {
+	if level <= ms.cfg.FSM.Level() {
 		return nil
 	}
 	return ms.RaiseLevel(ctx, k, level)
@@ -48,10 +48,10 @@ func (ms *Membership) RaiseLevel(ctx context.Context, k *consensus.Raft, level u
 	ms.levels.Lock() // no node joins meanwhile
 	defer ms.levels.Unlock()
 	// A leader that rebuilds its state may have yet to apply the last rise. It must not end the way back for that.
-	if _, err := k.ProposeHere(ctx, ms.clock(), state.Barrier{}); err != nil {
+	if _, err := k.ProposeHere(ctx, ms.cfg.Clock(), state.Barrier{}); err != nil {
 		return err
 	}
-	if level <= ms.fsm.Level() {
+	if level <= ms.cfg.FSM.Level() {
 		return nil
 	}
 	servers, err := k.Servers()
@@ -72,20 +72,20 @@ func (ms *Membership) RaiseLevel(ctx context.Context, k *consensus.Raft, level u
 	}
 	var rise state.Command = state.RaiseLevel{Level: common}
 	if len(behind) > 0 && ms.mayForce(common) {
-		ms.log.Warn("the level rises without some members: they must run this version when they return", "members", strings.Join(behind, "; "))
+		ms.cfg.Log.Warn("the level rises without some members: they must run this version when they return", "members", strings.Join(behind, "; "))
 		rise = state.ForceLevel{Level: common}
 	} else if len(behind) > 0 {
 		return &peer.RefusedError{Reason: fmt.Sprintf("%v: this requires level %d; the level is raised from %d once every member runs a version that supports it: %s",
-			errLevel, level, ms.fsm.Level(), strings.Join(behind, "; "))}
+			errLevel, level, ms.cfg.FSM.Level(), strings.Join(behind, "; "))}
 	}
-	envelope, err := state.Encode(state.Envelope{RequestID: consensus.NewRequestID(), ProposedAt: ms.clock().UnixMilli(), Command: rise})
+	envelope, err := state.Encode(state.Envelope{RequestID: consensus.NewRequestID(), ProposedAt: ms.cfg.Clock().UnixMilli(), Command: rise})
 	if err != nil {
 		return err
 	}
 	if _, err := k.Commit(ctx, envelope); err != nil {
 		return err
 	}
-	ms.log.Info("cluster's level raised: versions that do not know it can no longer be members", "level", common)
+	ms.cfg.Log.Info("cluster's level raised: versions that do not know it can no longer be members", "level", common)
 	return nil
 }
 
@@ -98,15 +98,15 @@ func (ms *Membership) maintain(k *consensus.Raft) func(context.Context) error {
 	watch := levelWatch{
 		delay:  levelDelay,
 		now:    time.Now,
-		level:  ms.fsm.Level,
+		level:  ms.cfg.FSM.Level,
 		common: func(ctx context.Context) uint64 { return ms.commonLevel(ctx, k) },
 		raise:  func(ctx context.Context, level uint64) error { return ms.raiseAfterDelay(ctx, k, level) },
 	}
 	return func(ctx context.Context) error {
-		err := errors.Join(ms.operator().Maintain(ctx), watch.look(ctx))
+		err := errors.Join(ms.cfg.Operator().Maintain(ctx), watch.look(ctx))
 		var due int64
 		if !watch.since.IsZero() {
-			due = ms.clock().Add(watch.delay - time.Since(watch.since)).UnixMilli()
+			due = ms.cfg.Clock().Add(watch.delay - time.Since(watch.since)).UnixMilli()
 		}
 		ms.levelDue.Store(due)
 		return err
@@ -115,7 +115,7 @@ func (ms *Membership) maintain(k *consensus.Raft) func(context.Context) error {
 
 // raiseAfterDelay raises the level, and records that the cluster has done so by itself.
 func (ms *Membership) raiseAfterDelay(ctx context.Context, k *consensus.Raft, level uint64) error {
-	from := ms.fsm.Level()
+	from := ms.cfg.FSM.Level()
 	if from >= level { // an operator's call has raised it while the members were asked
 		return nil
 	}
@@ -130,14 +130,14 @@ func (ms *Membership) raiseAfterDelay(ctx context.Context, k *consensus.Raft, le
 
 // LevelEvent returns the audit event for a rise that has just happened. from is the previous level. more are names and values of details.
 func (ms *Membership) LevelEvent(from uint64, more ...string) state.AuditEvent {
-	levels := []string{"from", strconv.FormatUint(from, 10), "to", strconv.FormatUint(ms.fsm.Level(), 10)}
-	return OperatorEvent("cluster.level_raised", ms.self, ms.clock(), append(levels, more...)...)
+	levels := []string{"from", strconv.FormatUint(from, 10), "to", strconv.FormatUint(ms.cfg.FSM.Level(), 10)}
+	return OperatorEvent("cluster.level_raised", ms.self, ms.cfg.Clock(), append(levels, more...)...)
 }
 
 // LevelRises returns when this node will raise the cluster's level if it still leads then, in Unix milliseconds. It returns 0 if
 // no rise is due.
 func (ms *Membership) LevelRises() int64 {
-	if ms.fsm.Level() >= state.Level {
+	if ms.cfg.FSM.Level() >= state.Level {
 		return 0
 	}
 	return ms.levelDue.Load()

@@ -36,7 +36,7 @@ func (ms *Membership) watchListed(ctx context.Context) {
 		if ms.Sole() {
 			var err error
 			if found, err = ms.askListed(ctx); err != nil {
-				ms.fail(err)
+				ms.cfg.Fail(err)
 				return
 			}
 		}
@@ -51,19 +51,19 @@ func (ms *Membership) watchListed(ctx context.Context) {
 
 // askListed asks at the addresses of initial_members and join. It returns ErrTwin if a twin runs there, unless this node is the original.
 func (ms *Membership) askListed(ctx context.Context) (found []Separate, err error) {
-	answers := ms.askAt(ctx, slices.Concat(ms.cfg.InitialMembers, ms.cfg.Join))
+	answers := ms.askAt(ctx, slices.Concat(ms.cfg.Node.InitialMembers, ms.cfg.Node.Join))
 	slices.SortFunc(answers, func(a, b peer.Answer) int { return strings.Compare(a.Address, b.Address) })
 	for _, a := range answers {
 		twin := ms.twinOf(a.Hello)
 		// A recovered cluster is reported by others.go. A node without a cluster is about to join this one.
-		unrelated := a.Formed != "" && a.Formed != ms.clusterID() && !peer.Related(a.Formed, ms.clusterID())
+		unrelated := a.Formed != "" && a.Formed != ms.cfg.ClusterID() && !peer.Related(a.Formed, ms.cfg.ClusterID())
 		switch {
 		case twin != nil && !ms.isListedFirst(ctx) && ms.Sole() && ctx.Err() == nil:
 			return nil, twin
 		case twin != nil, unrelated:
 			found = append(found, Separate{Address: a.Address, Twin: twin != nil})
 			if ms.once.Allow("separate "+a.Address, time.Minute) {
-				ms.log.Warn("a listed address serves as another cluster", "address", a.Address, "same_node_id", twin != nil)
+				ms.cfg.Log.Warn("a listed address serves as another cluster", "address", a.Address, "same_node_id", twin != nil)
 			}
 		}
 	}
@@ -72,19 +72,19 @@ func (ms *Membership) askListed(ctx context.Context) (found []Separate, err erro
 
 // isListedFirst reports whether the first of initial_members is this node. `sluice cluster grow` puts the original there.
 func (ms *Membership) isListedFirst(ctx context.Context) bool {
-	if len(ms.cfg.InitialMembers) == 0 {
+	if len(ms.cfg.Node.InitialMembers) == 0 {
 		return false
 	}
-	first, own := ms.cfg.InitialMembers[:1], ms.network.Self().Peer
-	endpoints := ms.network.Discovery().ExpandAll(ctx, first)
+	first, own := ms.cfg.Node.InitialMembers[:1], ms.cfg.Network.Self().Peer
+	endpoints := ms.cfg.Network.Discovery().ExpandAll(ctx, first)
 	if first[0] == own || slices.ContainsFunc(endpoints, func(e peer.Endpoint) bool { return e.Address == own }) {
 		return true
 	}
 	// The entry may be a name that leads here.
-	return slices.ContainsFunc(ms.askAt(ctx, first), func(a peer.Answer) bool { return bytes.Equal(a.Process, ms.process) })
+	return slices.ContainsFunc(ms.askAt(ctx, first), func(a peer.Answer) bool { return bytes.Equal(a.Process, ms.cfg.Process) })
 }
 
 // askAt returns the answers at these entries, except at this node's advertised address.
 func (ms *Membership) askAt(ctx context.Context, entries []string) []peer.Answer {
-	return ms.network.Probe(ctx, peer.Probe{Entries: entries, Skip: []string{ms.network.Self().Peer}, Timeout: probeTimeout})
+	return ms.cfg.Network.Probe(ctx, peer.Probe{Entries: entries, Skip: []string{ms.cfg.Network.Self().Peer}, Timeout: probeTimeout})
 }

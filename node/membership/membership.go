@@ -99,25 +99,8 @@ type Config struct {
 
 // Membership knows who belongs to the cluster, and changes that. It is safe for concurrent use.
 type Membership struct {
-	self      string
-	version   string
-	process   []byte
-	cfg       config.Config
-	log       *slog.Logger
-	clock     func() time.Time
-	clocks    *clustertime.Peers
-	data      *datadir.Dir
-	sealer    *secret.Sealer
-	fsm       *raftfsm.FSM
-	network   *peer.Network
-	gossip    *gossip.Gossip
-	replica   *consensus.Replica
-	operator  func() *operator.Service
-	clusterID func() string
-	hello     func(caller string) peer.Hello
-	ctx       context.Context
-	spawn     func(func())
-	fail      func(error)
+	cfg  Config
+	self string
 
 	former     *former
 	joiner     *joiner
@@ -139,9 +122,7 @@ type Membership struct {
 // New returns the membership of a node whose network advertises its addresses. It starts nothing.
 func New(c Config) *Membership {
 	ms := &Membership{
-		self: c.Self, version: c.Version, process: c.Process, cfg: c.Node, log: c.Log, clock: c.Clock, clocks: c.Clocks,
-		data: c.Data, sealer: c.Sealer, fsm: c.FSM, network: c.Network, gossip: c.Gossip, replica: c.Replica, operator: c.Operator,
-		clusterID: c.ClusterID, hello: c.Hello, ctx: c.Context, spawn: c.Spawn, fail: c.Fail,
+		self: c.Self, cfg: c,
 	}
 	ms.others.added = make(chan struct{}, 1)
 	ms.newFormer(c.Log.With("component", "peer"))
@@ -153,20 +134,20 @@ func New(c Config) *Membership {
 // its own accord.
 func (ms *Membership) Start(ctx context.Context, k *consensus.Raft, leaving func() bool) {
 	loop := &leaderLoop{
-		self: ms.self, k: k, fsm: ms.fsm, gossip: ms.gossip, clocks: ms.clocks,
-		lease: time.Duration(ms.cfg.Limits.Lease), deadAfter: time.Duration(ms.cfg.Limits.DeadAfter),
-		maxSkew: time.Duration(ms.cfg.Limits.MaxClockSkew),
-		now:     ms.clock, maintain: ms.maintain(k),
+		self: ms.self, k: k, fsm: ms.cfg.FSM, gossip: ms.cfg.Gossip, clocks: ms.cfg.Clocks,
+		lease: time.Duration(ms.cfg.Node.Limits.Lease), deadAfter: time.Duration(ms.cfg.Node.Limits.DeadAfter),
+		maxSkew: time.Duration(ms.cfg.Node.Limits.MaxClockSkew),
+		now:     ms.cfg.Clock, maintain: ms.maintain(k),
 		probation: &ms.probation, transfer: func(ctx context.Context) error { return ms.TransferLeadership(ctx, "", peer.SpaceLow) },
 		members: func(ctx context.Context, entrants chan<- []string) { ms.keepMembers(ctx, k, entrants) },
-		log:     ms.log.With("component", "leader"),
+		log:     ms.cfg.Log.With("component", "leader"),
 	}
-	ms.spawn(func() { loop.run(ctx) })
-	ms.spawn(func() { ms.announce(ctx) })
-	ms.spawn(func() { ms.rediscover(ctx) })
-	ms.spawn(func() { ms.watchLeader(ctx, k, leaving) })
-	ms.spawn(func() { ms.watchOthers(ctx) })
-	ms.spawn(func() { ms.watchListed(ctx) })
+	ms.cfg.Spawn(func() { loop.run(ctx) })
+	ms.cfg.Spawn(func() { ms.announce(ctx) })
+	ms.cfg.Spawn(func() { ms.rediscover(ctx) })
+	ms.cfg.Spawn(func() { ms.watchLeader(ctx, k, leaving) })
+	ms.cfg.Spawn(func() { ms.watchOthers(ctx) })
+	ms.cfg.Spawn(func() { ms.watchListed(ctx) })
 }
 
 // DeadRemoved returns how many dead members this node has removed as the leader.
@@ -177,7 +158,7 @@ func (ms *Membership) AgreedID() string { return ms.former.agreedID() }
 
 // Members returns the Raft configuration. Before Raft runs, it returns the agreed initial members, or nil.
 func (ms *Membership) Members() []datadir.Member {
-	if k := ms.replica.Running(); k != nil {
+	if k := ms.cfg.Replica.Running(); k != nil {
 		if servers, err := k.Servers(); err == nil {
 			return servers
 		}
@@ -198,15 +179,15 @@ func (ms *Membership) Sole() bool {
 func (ms *Membership) GossipMembers() []peer.Addr {
 	var out []peer.Addr
 	for _, m := range ms.Members() {
-		address, _ := ms.network.Book().Peer(m.ID) // "" if unknown
-		out = append(out, peer.Addr{ID: m.ID, Peer: address, Gossip: ms.network.Book().Gossip(m.ID)})
+		address, _ := ms.cfg.Network.Book().Peer(m.ID) // "" if unknown
+		out = append(out, peer.Addr{ID: m.ID, Peer: address, Gossip: ms.cfg.Network.Book().Gossip(m.ID)})
 	}
 	return out
 }
 
 // RefreshBook updates the address book from the replicated state and the Raft configuration.
 func (ms *Membership) RefreshBook() {
-	infos, err := ms.fsm.Nodes()
+	infos, err := ms.cfg.FSM.Nodes()
 	if err != nil {
 		return
 	}
@@ -216,10 +197,10 @@ func (ms *Membership) RefreshBook() {
 			nodes = append(nodes, peer.Addr{ID: i.ID, Peer: i.PeerAddress, Gossip: i.GossipAddress})
 		}
 	}
-	ms.network.Book().SetState(nodes)
-	if k := ms.replica.Running(); k != nil {
+	ms.cfg.Network.Book().SetState(nodes)
+	if k := ms.cfg.Replica.Running(); k != nil {
 		if servers, err := k.Servers(); err == nil && len(servers) > 0 {
-			ms.network.Book().SetServers(servers)
+			ms.cfg.Network.Book().SetServers(servers)
 		}
 	}
 }
@@ -238,10 +219,10 @@ func (ms *Membership) AskMembers(ctx context.Context, members []datadir.Member) 
 	var wg sync.WaitGroup
 	for i, m := range members {
 		if m.ID == ms.self {
-			out[i].Reply = ms.hello(ms.self)
+			out[i].Reply = ms.cfg.Hello(ms.self)
 			continue
 		}
-		wg.Go(func() { out[i].Reply, out[i].Err = ms.network.Client().Hello(ctx, m.ID) })
+		wg.Go(func() { out[i].Reply, out[i].Err = ms.cfg.Network.Client().Hello(ctx, m.ID) })
 	}
 	wg.Wait()
 	return out
@@ -259,14 +240,14 @@ func (ms *Membership) AskPatiently(ctx context.Context, m datadir.Member) (h Mem
 }
 
 // KnowsLeader reports whether this node knows a leader.
-func (ms *Membership) KnowsLeader() bool { return ms.replica.LeaderID() != "" }
+func (ms *Membership) KnowsLeader() bool { return ms.cfg.Replica.LeaderID() != "" }
 
 // NodeNames returns the names of all known nodes by id.
 func (ms *Membership) NodeNames() map[string]string {
-	names := map[string]string{ms.self: ms.cfg.Name}
-	infos, err := ms.fsm.Nodes()
+	names := map[string]string{ms.self: ms.cfg.Node.Name}
+	infos, err := ms.cfg.FSM.Nodes()
 	if err != nil {
-		ms.log.Warn("names of nodes cannot be read", "error", err)
+		ms.cfg.Log.Warn("names of nodes cannot be read", "error", err)
 	}
 	for _, info := range infos {
 		names[info.ID] = info.Name
@@ -284,7 +265,7 @@ func (ms *Membership) AskedBy(by operator.Operator) string {
 
 // HeirOf returns the heir that the log names for a node that left, or "".
 func (ms *Membership) HeirOf(node string) string {
-	for _, l := range ms.fsm.Limiter().Leaves {
+	for _, l := range ms.cfg.FSM.Limiter().Leaves {
 		if l.Leaver == node {
 			return l.Heir
 		}

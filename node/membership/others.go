@@ -126,7 +126,7 @@ func (ms *Membership) OtherClusters() (clusters [][]OtherNode) {
 
 // NoteOther logs a node of another cluster. It remembers the node if that cluster has the same origin as this one.
 func (ms *Membership) NoteOther(n OtherNode) {
-	ours := ms.clusterID()
+	ours := ms.cfg.ClusterID()
 	if ours == "" || n.ClusterID == "" || n.ClusterID == ours {
 		return
 	}
@@ -144,7 +144,7 @@ func (ms *Membership) NoteOther(n OtherNode) {
 	case peer.Supersedes(n.ClusterID, ours):
 		why = errNewerCluster
 	}
-	ms.log.Warn("peer refused", "peer", who, "address", n.Address, "cluster_id", n.ClusterID, "own_cluster_id", ours, "error", why)
+	ms.cfg.Log.Warn("peer refused", "peer", who, "address", n.Address, "cluster_id", n.ClusterID, "own_cluster_id", ours, "error", why)
 }
 
 // noteOthers remembers the nodes of related clusters among the answers, and introduces this node to them.
@@ -153,14 +153,14 @@ func (ms *Membership) noteOthers(ctx context.Context, answers []peer.Answer) {
 	defer cancel()
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	self := OtherNode{ClusterID: ms.clusterID(), Address: ms.network.Self().Peer, HasLeader: ms.KnowsLeader()}
+	self := OtherNode{ClusterID: ms.cfg.ClusterID(), Address: ms.cfg.Network.Self().Peer, HasLeader: ms.KnowsLeader()}
 	for _, a := range answers {
 		if !peer.Related(a.Formed, self.ClusterID) {
 			continue
 		}
 		ms.NoteOther(OtherNode{ClusterID: a.Formed, ID: a.NodeID, Address: a.Address, HasLeader: a.LeaderID != ""})
 		wg.Go(func() {
-			_ = ms.network.Client().Incognito().Post(ctx, a.Address, pathIntroduce, self) // the next search repeats it
+			_ = ms.cfg.Network.Client().Incognito().Post(ctx, a.Address, pathIntroduce, self) // the next search repeats it
 		})
 	}
 }
@@ -179,7 +179,7 @@ func (ms *Membership) watchOthers(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if peer.Recovered(ms.clusterID()) || len(ms.others.recent()) > 0 || ms.missesSomebody() {
+		if peer.Recovered(ms.cfg.ClusterID()) || len(ms.others.recent()) > 0 || ms.missesSomebody() {
 			ms.lookForOthers(ctx)
 		}
 	}
@@ -188,7 +188,7 @@ func (ms *Membership) watchOthers(ctx context.Context) {
 func (ms *Membership) lookForOthers(ctx context.Context) {
 	var asked []string
 	for _, m := range ms.GossipMembers() {
-		if ms.gossip.IsAlive(m.ID) {
+		if ms.cfg.Gossip.IsAlive(m.ID) {
 			asked = append(asked, m.Peer)
 		}
 	}
@@ -197,11 +197,11 @@ func (ms *Membership) lookForOthers(ctx context.Context) {
 	var further []string
 	for _, a := range answers {
 		asked = append(asked, a.Address)
-		if peer.Related(a.Formed, ms.clusterID()) {
+		if peer.Related(a.Formed, ms.cfg.ClusterID()) {
 			for _, m := range a.Servers {
 				further = append(further, m.Address)
 			}
 		}
 	}
-	ms.noteOthers(ctx, ms.network.Probe(ctx, peer.Probe{Entries: further, Skip: append(asked, ms.network.Self().Peer), Timeout: probeTimeout}))
+	ms.noteOthers(ctx, ms.cfg.Network.Probe(ctx, peer.Probe{Entries: further, Skip: append(asked, ms.cfg.Network.Self().Peer), Timeout: probeTimeout}))
 }

@@ -28,7 +28,7 @@ func (ms *Membership) keepMembers(ctx context.Context, k *consensus.Raft, entran
 		answered := k.SilenceEnded()
 		waiting, ready, err := ms.reconcile(ctx, k)
 		if err != nil && ctx.Err() == nil && ms.once.Allow("reconcile", 10*time.Second) {
-			ms.log.Info("members not changed yet", "error", err)
+			ms.cfg.Log.Info("members not changed yet", "error", err)
 		}
 		if len(ready) > 0 {
 			select {
@@ -68,7 +68,7 @@ func (ms *Membership) reconcile(ctx context.Context, k *consensus.Raft) (waiting
 	if waiting || misplaced {
 		health := ms.checkHealth(ctx, k, servers, demoteAfter)
 		for _, m := range health {
-			if m.spends && ms.gossip.IsAlive(m.ID) && !slices.Contains(roster, m.ID) {
+			if m.spends && ms.cfg.Gossip.IsAlive(m.ID) && !slices.Contains(roster, m.ID) {
 				ready = append(ready, m.ID)
 			}
 		}
@@ -90,7 +90,7 @@ func (ms *Membership) checkHealth(ctx context.Context, k *consensus.Raft, server
 			asked = append(asked, m)
 		}
 	}
-	applied := ms.fsm.AppliedIndex()
+	applied := ms.cfg.FSM.AppliedIndex()
 	hellos := ms.AskMembers(ctx, asked)
 	// A voter that has returned during those calls may already have reported that it is ready, so it keeps its vote.
 	for i := range health {
@@ -126,7 +126,7 @@ func (ms *Membership) moveVotes(ctx context.Context, k *consensus.Raft, health c
 	stays := health.find(func(m memberHealth) bool { return m.ID == ms.self && m.condition == healthy }) != nil
 	for {
 		var err error
-		m := health.nextChange(ms.cfg.Membership.MinVoters)
+		m := health.nextChange(ms.cfg.Node.Membership.MinVoters)
 		switch {
 		case m == nil:
 			return nil
@@ -144,7 +144,7 @@ func (ms *Membership) moveVotes(ctx context.Context, k *consensus.Raft, health c
 			return consensus.Classify(err)
 		}
 		m.Voter, m.standby = !m.Voter, false // one change for each member
-		ms.log.Info("vote changed", "member", m.ID, "votes", m.Voter, "answers", m.condition != silent)
+		ms.cfg.Log.Info("vote changed", "member", m.ID, "votes", m.Voter, "answers", m.condition != silent)
 	}
 }
 
@@ -168,7 +168,7 @@ func (ms *Membership) setStandby(ctx context.Context, k *consensus.Raft, id stri
 	if !ms.canStandBy(id) {
 		return nil
 	}
-	result, err := k.ProposeHere(ctx, ms.clock(), state.SetStandby{Node: id, Standby: standby})
+	result, err := k.ProposeHere(ctx, ms.cfg.Clock(), state.SetStandby{Node: id, Standby: standby})
 	if err == nil && result.Refused != "" {
 		return fmt.Errorf("record the vote of %s: %w", id, &state.Refusal{Code: result.Refused})
 	}
@@ -177,7 +177,7 @@ func (ms *Membership) setStandby(ctx context.Context, k *consensus.Raft, id stri
 
 // recordOf returns a node's record in the replicated state, or the zero value if there is none.
 func (ms *Membership) recordOf(id string) state.NodeInfo {
-	infos, _ := ms.fsm.Nodes() // fails only if the state is closed
+	infos, _ := ms.cfg.FSM.Nodes() // fails only if the state is closed
 	if i := slices.IndexFunc(infos, func(i state.NodeInfo) bool { return i.ID == id }); i >= 0 {
 		return infos[i]
 	}
@@ -186,7 +186,7 @@ func (ms *Membership) recordOf(id string) state.NodeInfo {
 
 // newestRoster returns the zero value before the first roster.
 func (ms *Membership) newestRoster() state.Roster {
-	if rosters := ms.fsm.Limiter().Rosters; len(rosters) > 0 {
+	if rosters := ms.cfg.FSM.Limiter().Rosters; len(rosters) > 0 {
 		return rosters[len(rosters)-1]
 	}
 	return state.Roster{}

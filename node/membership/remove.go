@@ -58,8 +58,8 @@ func finishing(ctx context.Context) (context.Context, context.CancelFunc) {
 func (ms *Membership) Record(ctx context.Context, events ...state.AuditEvent) {
 	ctx, cancel := finishing(ctx)
 	defer cancel()
-	if _, err := ms.replica.Propose(ctx, consensus.NewRequestID(), state.AppendAudit{Events: events}); err != nil {
-		ms.log.Error("an operator's act is not in the audit log", "event", events[0].Event, "subject", events[0].SubjectID, "error", err)
+	if _, err := ms.cfg.Replica.Propose(ctx, consensus.NewRequestID(), state.AppendAudit{Events: events}); err != nil {
+		ms.cfg.Log.Error("an operator's act is not in the audit log", "event", events[0].Event, "subject", events[0].SubjectID, "error", err)
 	}
 }
 
@@ -69,7 +69,7 @@ func (ms *Membership) atLeader(ctx context.Context, fn func(ctx context.Context,
 	hint := ""
 	unknown := false // whether an attempt may have taken effect
 	for {
-		leader := ms.replica.LeaderID()
+		leader := ms.cfg.Replica.LeaderID()
 		if hint != "" {
 			leader, hint = hint, ""
 		}
@@ -119,7 +119,7 @@ func (ms *Membership) AskRemoval(ctx context.Context, req RemoveRequest) error {
 		if target == ms.self {
 			return ms.serveRemove(ctx, ms.self, req)
 		}
-		return ms.network.Client().Post(ctx, target, pathRemove, req)
+		return ms.cfg.Network.Client().Post(ctx, target, pathRemove, req)
 	})
 }
 
@@ -127,7 +127,7 @@ func (ms *Membership) AskRemoval(ctx context.Context, req RemoveRequest) error {
 func (ms *Membership) serveRemove(ctx context.Context, caller string, req RemoveRequest) error {
 	ms.votes.Lock()
 	defer ms.votes.Unlock()
-	k := ms.replica.Running()
+	k := ms.cfg.Replica.Running()
 	if k == nil || !k.Leads() {
 		return peer.ErrNotLeader
 	}
@@ -158,12 +158,12 @@ func (ms *Membership) serveRemove(ctx context.Context, caller string, req Remove
 	if err := k.RemoveServer(ctx, req.NodeID); err != nil {
 		return consensus.Classify(err)
 	}
-	ms.log.Info("node removed", "removed", req.NodeID, "asked_by", req.By)
+	ms.cfg.Log.Info("node removed", "removed", req.NodeID, "asked_by", req.By)
 	how := "without handing over"
 	if req.Left {
 		how = "left cleanly"
 	}
-	ms.Record(ctx, OperatorEvent("cluster.node_removed", req.NodeID, ms.clock(), "how", how, "asked_by", req.By))
+	ms.Record(ctx, OperatorEvent("cluster.node_removed", req.NodeID, ms.cfg.Clock(), "how", how, "asked_by", req.By))
 	return nil
 }
 
@@ -202,7 +202,7 @@ func (ms *Membership) mayRemove(ctx context.Context, servers []datadir.Member, t
 
 // serveTransfer transfers leadership, as the leader.
 func (ms *Membership) serveTransfer(ctx context.Context, _ string, req transferRequest) error {
-	k := ms.replica.Running()
+	k := ms.cfg.Replica.Running()
 	if k == nil || !k.Leads() {
 		return peer.ErrNotLeader
 	}
@@ -214,13 +214,13 @@ func (ms *Membership) serveTransfer(ctx context.Context, _ string, req transferR
 	} else if err != nil {
 		return err
 	}
-	ms.log.Info("leadership handed over", "to", k.Leader(), "asked_by", req.By)
+	ms.cfg.Log.Info("leadership handed over", "to", k.Leader(), "asked_by", req.By)
 	return nil
 }
 
 // MemberNamed finds a member by id or name.
 func (ms *Membership) MemberNamed(text string) (datadir.Member, error) {
-	infos, err := ms.fsm.Nodes()
+	infos, err := ms.cfg.FSM.Nodes()
 	if err != nil {
 		return datadir.Member{}, fmt.Errorf("read nodes: %w", err)
 	}
@@ -247,13 +247,13 @@ func (ms *Membership) Answers(ctx context.Context, id string) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
-	_, err := ms.network.Client().Hello(ctx, id)
+	_, err := ms.cfg.Network.Client().Hello(ctx, id)
 	return err == nil
 }
 
 // DeadNonvoters returns the ids of the members without a vote that neither gossip nor answer. Removing them cannot cost a majority.
 func (ms *Membership) DeadNonvoters(ctx context.Context) (ids []string) {
-	silent := slices.DeleteFunc(slices.Clone(ms.Members()), func(m datadir.Member) bool { return m.Voter || ms.gossip.IsAlive(m.ID) })
+	silent := slices.DeleteFunc(slices.Clone(ms.Members()), func(m datadir.Member) bool { return m.Voter || ms.cfg.Gossip.IsAlive(m.ID) })
 	for i, h := range ms.AskMembers(ctx, silent) { // a starting node answers before its gossip runs
 		if h.Err != nil {
 			ids = append(ids, silent[i].ID)
@@ -282,15 +282,15 @@ func (ms *Membership) TransferLeader(ctx context.Context, by operator.Operator, 
 		if leader == ms.self {
 			return ms.serveTransfer(ctx, ms.self, transferRequest{NodeID: id, By: ms.AskedBy(by)})
 		}
-		return ms.network.Client().Post(ctx, leader, pathTransfer, transferRequest{NodeID: id, By: ms.AskedBy(by)})
+		return ms.cfg.Network.Client().Post(ctx, leader, pathTransfer, transferRequest{NodeID: id, By: ms.AskedBy(by)})
 	})
 	if err != nil {
 		return adminapi.TransferredLeader{}, err
 	}
 	for {
-		leader := ms.replica.LeaderID()
+		leader := ms.cfg.Replica.LeaderID()
 		if leader != "" && (id == "" && (leader != old || len(ms.Members()) == 1) || leader == id) {
-			ms.Record(ctx, OperatorEvent("cluster.leader_transferred", leader, ms.clock(), "from", old, "asked_by", ms.AskedBy(by)))
+			ms.Record(ctx, OperatorEvent("cluster.leader_transferred", leader, ms.cfg.Clock(), "from", old, "asked_by", ms.AskedBy(by)))
 			return adminapi.TransferredLeader{Leader: leader}, nil
 		}
 		if !wait.Pause(ctx, RemovePoll) {

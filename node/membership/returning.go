@@ -33,7 +33,7 @@ func (ms *Membership) AwaitsVote() bool {
 
 // voteIsFixed reports whether this node votes in a cluster that is too small for the leader to take a vote away.
 func (ms *Membership) voteIsFixed() bool {
-	return ms.Votes() && len(ms.Members()) <= ms.cfg.Membership.MinVoters
+	return ms.Votes() && len(ms.Members()) <= ms.cfg.Node.Membership.MinVoters
 }
 
 // watchVote keeps awaitsVote up to date until ctx ends. It sets the flag while the node is out of touch. Otherwise the node would be
@@ -65,12 +65,12 @@ func (ms *Membership) awaitVote(ctx context.Context) {
 			return
 		}
 	}
-	ms.log.Warn("the leader has not given this node its vote back: going on without it", "waited", votePatience.String())
+	ms.cfg.Log.Warn("the leader has not given this node its vote back: going on without it", "waited", votePatience.String())
 }
 
 // inTouch reports whether this node's state is too recent to lack a demotion for silence.
 func (ms *Membership) inTouch() bool {
-	age, known := ms.replica.Freshness().Age(time.Now())
+	age, known := ms.cfg.Replica.Freshness().Age(time.Now())
 	return known && age < demoteAfter
 }
 

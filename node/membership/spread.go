@@ -22,9 +22,9 @@ func (ms *Membership) Spread(ctx context.Context, index uint64) {
 			continue
 		}
 		wg.Go(func() {
-			if err := ms.network.Client().Applied(ctx, m.ID, index); err != nil {
+			if err := ms.cfg.Network.Client().Applied(ctx, m.ID, index); err != nil {
 				// Nothing can be done about it here: the member refuses by itself once its state is too old.
-				ms.log.Debug("change not confirmed by a member", "peer", m.ID, "error", err)
+				ms.cfg.Log.Debug("change not confirmed by a member", "peer", m.ID, "error", err)
 			}
 		})
 	}

@@ -47,30 +47,30 @@ func KnownAddresses(cfg *config.Config, clusterID string, members []datadir.Memb
 // probe asks at all addresses that this node knows, except at its own and at p.Skip. It asks by address and not by id, because
 // the members that this node remembers may all have been replaced.
 func (ms *Membership) probe(ctx context.Context, p peer.Probe) []peer.Answer {
-	infos, _ := ms.fsm.Nodes() // on an error, the other addresses remain
+	infos, _ := ms.cfg.FSM.Nodes() // on an error, the other addresses remain
 	members := ms.Members()
-	p.Entries = slices.Concat(KnownAddresses(&ms.cfg, ms.clusterID(), members, infos, ms.clock()), ms.others.addresses())
+	p.Entries = slices.Concat(KnownAddresses(&ms.cfg.Node, ms.cfg.ClusterID(), members, infos, ms.cfg.Clock()), ms.others.addresses())
 	for _, m := range members {
-		if address, err := ms.network.Book().Peer(m.ID); err == nil {
+		if address, err := ms.cfg.Network.Book().Peer(m.ID); err == nil {
 			p.Entries = append(p.Entries, address)
 		}
 	}
-	p.Skip = append(p.Skip, ms.network.Self().Peer)
+	p.Skip = append(p.Skip, ms.cfg.Network.Self().Peer)
 	p.Timeout = probeTimeout
-	answers := slices.DeleteFunc(ms.network.Probe(ctx, p), func(a peer.Answer) bool { return ms.isSelf(a.Hello) })
+	answers := slices.DeleteFunc(ms.cfg.Network.Probe(ctx, p), func(a peer.Answer) bool { return ms.isSelf(a.Hello) })
 	ms.noteOthers(ctx, answers)
 	return answers
 }
 
 // isSelf reports whether a hello has this node's id and its cluster's id.
 func (ms *Membership) isSelf(h peer.Hello) bool {
-	return h.NodeID == ms.self && h.Formed == ms.clusterID()
+	return h.NodeID == ms.self && h.Formed == ms.cfg.ClusterID()
 }
 
 // listsSelf reports whether a hello comes from another node of this cluster that has a leader and counts this node as a member.
 func (ms *Membership) listsSelf(h peer.Hello) bool {
 	listed := slices.ContainsFunc(h.Servers, func(m datadir.Member) bool { return m.ID == ms.self })
-	return listed && h.NodeID != ms.self && h.Formed == ms.clusterID() && h.LeaderID != ""
+	return listed && h.NodeID != ms.self && h.Formed == ms.cfg.ClusterID() && h.LeaderID != ""
 }
 
 // Standing is what the other nodes of this cluster say about it.
@@ -89,14 +89,14 @@ type Standing struct {
 func (ms *Membership) standing(ctx context.Context, k *consensus.Raft) Standing {
 	members := ms.Members()
 	s := Standing{Leader: !slices.ContainsFunc(members, func(m datadir.Member) bool { return m.Voter && m.ID != ms.self })}
-	mark, _ := ms.data.Membership() // nil until a node that joins has caught up
-	applied, last := ms.fsm.AppliedIndex(), k.LastIndex()
+	mark, _ := ms.cfg.Data.Membership() // nil until a node that joins has caught up
+	applied, last := ms.cfg.FSM.AppliedIndex(), k.LastIndex()
 	answers := ms.probe(ctx, peer.Probe{Enough: ms.listsSelf})
 	for _, a := range answers {
 		if ms.listsSelf(a.Hello) {
 			return Standing{Leader: true}
 		}
-		if a.Formed != ms.clusterID() {
+		if a.Formed != ms.cfg.ClusterID() {
 			continue
 		}
 		s.established = s.established || a.Confirmed()
@@ -111,7 +111,7 @@ func (ms *Membership) standing(ctx context.Context, k *consensus.Raft) Standing 
 			s.Removed = ms.removed()
 		}
 	}
-	s.Electing = !s.Leader && canElect(ms.clusterID(), members, answers)
+	s.Electing = !s.Leader && canElect(ms.cfg.ClusterID(), members, answers)
 	return s
 }
 
@@ -136,7 +136,7 @@ func canElect(clusterID string, members []datadir.Member, answers []peer.Answer)
 // takes no entries does not count, because a blocked Raft keeps naming a leader that is long gone.
 func (ms *Membership) ReachesLeader(ctx context.Context) bool {
 	led := func(h peer.Hello) bool {
-		return h.NodeID != ms.self && h.Formed == ms.clusterID() && h.LeaderID != "" && h.TakesEntries()
+		return h.NodeID != ms.self && h.Formed == ms.cfg.ClusterID() && h.LeaderID != "" && h.TakesEntries()
 	}
 	return slices.ContainsFunc(ms.probe(ctx, peer.Probe{Enough: led}), func(a peer.Answer) bool { return led(a.Hello) })
 }
@@ -149,16 +149,16 @@ func (ms *Membership) ReachesWriter(ctx context.Context) bool {
 			ids = append(ids, m.ID)
 		}
 	}
-	return slices.ContainsFunc(askAll(ctx, ms.network.Client(), ids), func(h peer.Hello) bool { return h.TakesEntries() })
+	return slices.ContainsFunc(askAll(ctx, ms.cfg.Network.Client(), ids), func(h peer.Hello) bool { return h.TakesEntries() })
 }
 
 func (ms *Membership) removed() error {
-	return fmt.Errorf("%w: to use this machine again, move %s aside, and let it join as a new node", ErrRemoved, ms.data.Path())
+	return fmt.Errorf("%w: to use this machine again, move %s aside, and let it join as a new node", ErrRemoved, ms.cfg.Data.Path())
 }
 
 // IsRemoved asks the other nodes, and reports whether the cluster has removed this node.
 func (ms *Membership) IsRemoved(ctx context.Context) bool {
-	k := ms.replica.Running()
+	k := ms.cfg.Replica.Running()
 	return k != nil && ms.standing(ctx, k).Removed != nil
 }
 
@@ -186,7 +186,7 @@ func (ms *Membership) CheckStart(ctx context.Context, k *consensus.Raft, found F
 		changed := k.LeaderChanged()
 		s := ms.standing(ctx, k)
 		s.Leader = s.Leader || k.Leader() != ""
-		if s.Leader || ms.others.superseding(ms.clusterID()) == nil {
+		if s.Leader || ms.others.superseding(ms.cfg.ClusterID()) == nil {
 			return s, context.Cause(ctx)
 		}
 		if err := ms.checkSuperseded(ctx, k, s, time.Since(began)); err != nil {
@@ -208,10 +208,10 @@ func (ms *Membership) checkSuperseded(ctx context.Context, k *consensus.Raft, s 
 		if s.Leader || k.Leader() != "" {
 			return false
 		}
-		hadLeader := s.established || ms.replica.Freshness().Confirmed()
+		hadLeader := s.established || ms.cfg.Replica.Freshness().Confirmed()
 		return !hadLeader || leaderless >= supersededAfter
 	}
-	newer := ms.others.superseding(ms.clusterID())
+	newer := ms.others.superseding(ms.cfg.ClusterID())
 	// One late answer must not end the node, so the others are asked a second time.
 	if newer == nil || !failed(s) || !failed(ms.standing(ctx, k)) {
 		return nil
@@ -219,7 +219,7 @@ func (ms *Membership) checkSuperseded(ctx context.Context, k *consensus.Raft, s 
 	return fmt.Errorf("%w: %s runs at %s, and this node finds no leader of %s. Keep %s: it may contain writes that the recovered cluster does not have. "+
 		"If the recovery was a mistake, stop the recovered cluster and start this node again. "+
 		"Otherwise move the directory aside, and let this node join as a new node (\"Two clusters serve\" in docs/operate/runbook.md)",
-		ErrSuperseded, newer.ClusterID, newer.Address, ms.clusterID(), ms.data.Path())
+		ErrSuperseded, newer.ClusterID, newer.Address, ms.cfg.ClusterID(), ms.cfg.Data.Path())
 }
 
 // watchLeader ends the node if it has no leader for a reason that will last: it was removed, a twin has its place, or a recovered
@@ -230,7 +230,7 @@ func (ms *Membership) watchLeader(ctx context.Context, k *consensus.Raft, leavin
 		changed := k.LeaderChanged()
 		if k.Role() == raft.Shutdown { // Raft has applied this node's removal
 			if ctx.Err() == nil && !leaving() {
-				ms.fail(ms.removed())
+				ms.cfg.Fail(ms.removed())
 			}
 			return
 		}
@@ -242,7 +242,7 @@ func (ms *Membership) watchLeader(ctx context.Context, k *consensus.Raft, leavin
 			lost, asked = time.Now(), time.Now()
 		case due:
 			if err := ms.whyLeaderless(ctx, k, time.Since(lost), leaving()); err != nil && ctx.Err() == nil {
-				ms.fail(err)
+				ms.cfg.Fail(err)
 				return
 			}
 			asked = time.Now()

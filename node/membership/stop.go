@@ -36,7 +36,7 @@ func (ms *Membership) Votes() bool {
 // GiveUpVote asks the leader to demote this node, which must be draining. It returns nil if the node has no vote and the cluster
 // carries on without it. It does not wait for a leader if the whole cluster is stopping.
 func (ms *Membership) GiveUpVote(ctx context.Context) error {
-	if ms.replica.Running() == nil {
+	if ms.cfg.Replica.Running() == nil {
 		return state.ErrUnavailable
 	}
 	if ms.voteIsFixed() {
@@ -44,13 +44,13 @@ func (ms *Membership) GiveUpVote(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, giveUpTimeout)
 	defer cancel()
-	req := stopRequest{Leaves: ms.cfg.LeaveOnStop}
+	req := stopRequest{Leaves: ms.cfg.Node.LeaveOnStop}
 	for {
 		err := peer.ErrNotLeader
-		if leader := ms.replica.LeaderID(); leader == ms.self {
+		if leader := ms.cfg.Replica.LeaderID(); leader == ms.self {
 			err = ms.serveStop(ctx, ms.self, req)
 		} else if leader != "" {
-			err = ms.network.Client().Post(ctx, leader, pathStop, req)
+			err = ms.cfg.Network.Client().Post(ctx, leader, pathStop, req)
 		}
 		var refused *peer.RefusedError
 		switch {
@@ -66,10 +66,10 @@ func (ms *Membership) GiveUpVote(ctx context.Context) error {
 
 // leaderExpected reports whether a majority of the voters runs, and some member is not stopping.
 func (ms *Membership) leaderExpected(ctx context.Context) bool {
-	members := slices.DeleteFunc(ms.Members(), func(m datadir.Member) bool { return !m.Voter && !ms.gossip.IsAlive(m.ID) })
+	members := slices.DeleteFunc(ms.Members(), func(m datadir.Member) bool { return !m.Voter && !ms.cfg.Gossip.IsAlive(m.ID) })
 	running, stays := 0, false
 	for i, h := range ms.AskMembers(ctx, members) {
-		runs := h.Err == nil || ms.gossip.IsAlive(members[i].ID) // a busy machine may answer too late
+		runs := h.Err == nil || ms.cfg.Gossip.IsAlive(members[i].ID) // a busy machine may answer too late
 		if runs && members[i].Voter {
 			running++
 		}
@@ -82,12 +82,12 @@ func (ms *Membership) leaderExpected(ctx context.Context) bool {
 // are needed. Silent voters are demoted without the usual wait, because the caller's stop might end the majority for that.
 func (ms *Membership) serveStop(ctx context.Context, caller string, req stopRequest) error {
 	// A new leader may not have applied an operator's last demotion yet.
-	if err := ms.replica.UpToDate(ctx); err != nil {
+	if err := ms.cfg.Replica.UpToDate(ctx); err != nil {
 		return err
 	}
 	ms.votes.Lock()
 	defer ms.votes.Unlock()
-	k := ms.replica.Running()
+	k := ms.cfg.Replica.Running()
 	if k == nil || !k.Leads() {
 		return peer.ErrNotLeader
 	}
@@ -108,7 +108,7 @@ func (ms *Membership) serveStop(ctx context.Context, caller string, req stopRequ
 	switch err := ms.moveVotes(ctx, k, health); {
 	case err != nil:
 		return err
-	case !target.Voter && health.survives(ms.cfg.Membership.MinVoters):
+	case !target.Voter && health.survives(ms.cfg.Node.Membership.MinVoters):
 		return nil
 	case health.find(unclear) != nil:
 		return &peer.NotYetError{Reason: "a voter answers heartbeats, but is not healthy"}
@@ -120,19 +120,19 @@ func (ms *Membership) serveStop(ctx context.Context, caller string, req stopRequ
 
 // PrepareRejoin stores how this node joins again after it has left. voted tells whether it had a vote when its stop began.
 func (ms *Membership) PrepareRejoin(voted bool) error {
-	mark, err := ms.data.Membership()
+	mark, err := ms.cfg.Data.Membership()
 	if err != nil {
 		return err
 	}
 	var peers []string
 	for _, m := range ms.GossipMembers() {
-		if m.ID != ms.self && ms.gossip.IsAlive(m.ID) {
+		if m.ID != ms.self && ms.cfg.Gossip.IsAlive(m.ID) {
 			peers = append(peers, m.Peer)
 		}
 	}
 	demoted := ms.demoted.Load()
 	if mark != nil && mark.Settled {
-		demoted = ms.cfg.Membership.Voter && !voted && !ms.recordOf(ms.self).Standby
+		demoted = ms.cfg.Node.Membership.Voter && !voted && !ms.recordOf(ms.self).Standby
 	}
-	return ms.data.SetRejoin(peers, demoted)
+	return ms.cfg.Data.SetRejoin(peers, demoted)
 }

@@ -36,7 +36,7 @@ func (ms *Membership) Survey(ctx context.Context, members []datadir.Member) []Re
 			r := &reports[i]
 			r.MemberHello = ms.AskMembers(ctx, members[i:i+1])[0]
 			if r.Err == nil && m.Voter && m.ID != ms.self {
-				r.Links, _ = peer.Call[Links](ctx, ms.network.Client(), m.ID, pathLinks, struct{}{}, peer.MaxSmallBody) // empty on an error
+				r.Links, _ = peer.Call[Links](ctx, ms.cfg.Network.Client(), m.ID, pathLinks, struct{}{}, peer.MaxSmallBody) // empty on an error
 			}
 		})
 	}

@@ -21,7 +21,7 @@ import (
 // a follower nothing happens. Errors: consensus.ErrNoSuccessor, state.ErrUnavailable, or a *peer.RefusedError if to cannot
 // lead.
 func (ms *Membership) TransferLeadership(ctx context.Context, to string, worst peer.SpaceLevel) error {
-	k := ms.replica.Running()
+	k := ms.cfg.Replica.Running()
 	for {
 		if k == nil || !k.Leads() {
 			return nil
@@ -38,7 +38,7 @@ func (ms *Membership) TransferLeadership(ctx context.Context, to string, worst p
 		case to != "":
 			return &peer.RefusedError{Reason: fmt.Sprintf("%s did not take the leadership over: %v", ms.nameOf(to), peer.RootCause(err))}
 		default:
-			ms.log.Info("leadership not handed over", "to", next.ID, "error", err)
+			ms.cfg.Log.Info("leadership not handed over", "to", next.ID, "error", err)
 		}
 		if !wait.Pause(ctx, RemovePoll) {
 			return fmt.Errorf("%w: hand over: %w", state.ErrUnavailable, err)
@@ -109,7 +109,7 @@ func leadsBetter(a, b *peer.Hello) bool {
 
 // nameOf returns a node's name, or its id if no name is known.
 func (ms *Membership) nameOf(id string) string {
-	infos, err := ms.fsm.Nodes()
+	infos, err := ms.cfg.FSM.Nodes()
 	if err == nil {
 		for _, i := range infos {
 			if i.ID == id && i.Name != "" {

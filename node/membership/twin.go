@@ -26,19 +26,19 @@ import (
 // twinOf returns ErrTwin if the hello comes from another process with this node's id. A recovered copy is not a twin, because it
 // votes in another cluster.
 func (ms *Membership) twinOf(reply peer.Hello) error {
-	if reply.NodeID != ms.self || bytes.Equal(reply.Process, ms.process) || peer.Related(reply.Formed, ms.clusterID()) {
+	if reply.NodeID != ms.self || bytes.Equal(reply.Process, ms.cfg.Process) || peer.Related(reply.Formed, ms.cfg.ClusterID()) {
 		return nil
 	}
-	return fmt.Errorf("%w: node %s runs at %s already: move %s aside, and let this node join", ErrTwin, reply.NodeID, reply.Peer, ms.data.Path())
+	return fmt.Errorf("%w: node %s runs at %s already: move %s aside, and let this node join", ErrTwin, reply.NodeID, reply.Peer, ms.cfg.Data.Path())
 }
 
 // askAboutSelf sends a hello to the other nodes and to every known address of this node, and returns the answers. That takes up
 // to peer.StatusTimeout, and as long again if the others know a further address.
 func (ms *Membership) askAboutSelf(ctx context.Context) (all []peer.Hello) {
 	// The call must not reveal this node's address: members would then dial it instead of the twin.
-	client := ms.network.Client().Incognito()
-	targets := append(ms.network.Book().Others(ms.self), ms.network.Self().Peer)
-	if own, err := ms.network.Book().Peer(ms.self); err == nil && own != ms.network.Self().Peer {
+	client := ms.cfg.Network.Client().Incognito()
+	targets := append(ms.cfg.Network.Book().Others(ms.self), ms.cfg.Network.Self().Peer)
+	if own, err := ms.cfg.Network.Book().Peer(ms.self); err == nil && own != ms.cfg.Network.Self().Peer {
 		targets = append(targets, own)
 	}
 	for asked := targets; len(targets) > 0; asked = append(asked, targets...) {
@@ -87,15 +87,15 @@ func (ms *Membership) lostToTwin(ctx context.Context, k *consensus.Raft) error {
 
 // chosenName returns this node's name, or "" if it is the host name, which several nodes may share.
 func (ms *Membership) chosenName() string {
-	if machine, err := os.Hostname(); err == nil && machine == ms.cfg.Name {
+	if machine, err := os.Hostname(); err == nil && machine == ms.cfg.Node.Name {
 		return ""
 	}
-	return ms.cfg.Name
+	return ms.cfg.Node.Name
 }
 
 // nameFree refuses the name of a member that runs: operators call nodes by their names.
 func (ms *Membership) nameFree(ctx context.Context, servers []datadir.Member, name string) error {
-	infos, err := ms.fsm.Nodes()
+	infos, err := ms.cfg.FSM.Nodes()
 	if err != nil {
 		return fmt.Errorf("read nodes: %w", err)
 	}

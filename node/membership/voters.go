@@ -76,7 +76,7 @@ func (p *probation) missing(now time.Time, id string, whole time.Duration) time.
 
 // stable returns a *peer.NotYetError until a node has answered for membership.stabilization_time.
 func (ms *Membership) stable(id string) error {
-	whole := time.Duration(ms.cfg.Membership.StabilizationTime)
+	whole := time.Duration(ms.cfg.Node.Membership.StabilizationTime)
 	if missing := ms.probation.missing(time.Now(), id, whole); missing > 0 {
 		return &peer.NotYetError{Reason: fmt.Sprintf("a node has to answer for %s before it votes (membership.stabilization_time)", whole)}
 	}
@@ -96,7 +96,7 @@ func votersOf(servers []datadir.Member) (count int) {
 func (ms *Membership) serveVote(ctx context.Context, _ string, req voteRequest) error {
 	ms.votes.Lock()
 	defer ms.votes.Unlock()
-	k := ms.replica.Running()
+	k := ms.cfg.Replica.Running()
 	if k == nil || !k.Leads() {
 		return peer.ErrNotLeader
 	}
@@ -112,13 +112,13 @@ func (ms *Membership) serveVote(ctx context.Context, _ string, req voteRequest) 
 	if target.Voter == req.Voter && (req.Voter || !ms.recordOf(target.ID).Standby) {
 		return nil // perhaps by an earlier try
 	}
-	event := OperatorEvent("cluster.node_promoted", target.ID, ms.clock(), "asked_by", req.By)
+	event := OperatorEvent("cluster.node_promoted", target.ID, ms.cfg.Clock(), "asked_by", req.By)
 	if req.Voter {
 		if err := ms.mayPromote(ctx, k, servers, target, req.Force); err != nil {
 			return err
 		}
 	} else {
-		event = OperatorEvent("cluster.node_demoted", target.ID, ms.clock(), "asked_by", req.By)
+		event = OperatorEvent("cluster.node_demoted", target.ID, ms.cfg.Clock(), "asked_by", req.By)
 		if err := ms.mayDemote(ctx, servers, target, req.Force); err != nil {
 			return err
 		}
@@ -141,7 +141,7 @@ func (ms *Membership) serveVote(ctx context.Context, _ string, req voteRequest) 
 	if err != nil {
 		return consensus.Classify(err)
 	}
-	ms.log.Info("vote changed", "member", target.ID, "votes", req.Voter, "asked_by", req.By)
+	ms.cfg.Log.Info("vote changed", "member", target.ID, "votes", req.Voter, "asked_by", req.By)
 	ms.Record(ctx, event)
 	return nil
 }
@@ -171,7 +171,7 @@ func (ms *Membership) mayPromote(ctx context.Context, k *consensus.Raft, servers
 
 // mayDemote refuses a demotion that would leave too few voters, or no majority that answers.
 func (ms *Membership) mayDemote(ctx context.Context, servers []datadir.Member, target datadir.Member, force bool) error {
-	if least := ms.cfg.Membership.MinVoters; target.Voter && !force && votersOf(servers)-1 < least {
+	if least := ms.cfg.Node.Membership.MinVoters; target.Voter && !force && votersOf(servers)-1 < least {
 		return &peer.RefusedError{Reason: fmt.Sprintf("%d voters would be left, and membership.min_voters is %d: promote another node first", votersOf(servers)-1, least)}
 	}
 	return ms.mayRemove(ctx, servers, target, force)
@@ -193,7 +193,7 @@ func (ms *Membership) ChangeVote(ctx context.Context, by operator.Operator, in a
 		if leader == ms.self {
 			return ms.serveVote(ctx, ms.self, req)
 		}
-		err := ms.network.Client().Post(ctx, leader, pathVote, req)
+		err := ms.cfg.Network.Client().Post(ctx, leader, pathVote, req)
 		if errors.Is(err, peer.ErrNoSuchCall) {
 			return &peer.RefusedError{Reason: "the leader's version does not support the call: upgrade it first"}
 		}

@@ -19,15 +19,15 @@ const rediscoverInterval = 5 * time.Second
 
 // announce tells the other members this node's addresses. It greets each of them, then updates the replicated state if needed.
 func (ms *Membership) announce(ctx context.Context) {
-	self := ms.network.Self()
+	self := ms.cfg.Network.Self()
 	for _, m := range ms.Members() {
 		if m.ID == self.ID {
 			continue
 		}
-		ms.spawn(func() {
+		ms.cfg.Spawn(func() {
 			ctx, cancel := context.WithTimeout(ctx, formationTimeout)
 			defer cancel()
-			if reply, err := ms.network.Client().Hello(ctx, m.ID); err == nil {
+			if reply, err := ms.cfg.Network.Client().Hello(ctx, m.ID); err == nil {
 				ms.learn(reply)
 			}
 		})
@@ -39,9 +39,9 @@ func (ms *Membership) announce(ctx context.Context) {
 		err := func() error {
 			ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
 			defer cancel()
-			_, err := ms.replica.Propose(ctx, consensus.NewRequestID(), state.PutNode{Node: state.NodeInfo{
-				ID: self.ID, Name: ms.cfg.Name, PeerAddress: self.Peer, GossipAddress: self.Gossip,
-				Version: ms.version, JoinedAt: ms.clock().UnixMilli(),
+			_, err := ms.cfg.Replica.Propose(ctx, consensus.NewRequestID(), state.PutNode{Node: state.NodeInfo{
+				ID: self.ID, Name: ms.cfg.Node.Name, PeerAddress: self.Peer, GossipAddress: self.Gossip,
+				Version: ms.cfg.Version, JoinedAt: ms.cfg.Clock().UnixMilli(),
 			}})
 			return err
 		}()
@@ -58,20 +58,20 @@ func (ms *Membership) announce(ctx context.Context) {
 
 // announced reports whether this node's record in the replicated state is up to date.
 func (ms *Membership) announced() bool {
-	infos, err := ms.fsm.Nodes()
+	infos, err := ms.cfg.FSM.Nodes()
 	if err != nil {
 		return false
 	}
-	self := ms.network.Self()
+	self := ms.cfg.Network.Self()
 	return slices.ContainsFunc(infos, func(i state.NodeInfo) bool {
-		return i.ID == self.ID && i.Name == ms.cfg.Name && i.PeerAddress == self.Peer && i.GossipAddress == self.Gossip && i.Version == ms.version
+		return i.ID == self.ID && i.Name == ms.cfg.Node.Name && i.PeerAddress == self.Peer && i.GossipAddress == self.Gossip && i.Version == ms.cfg.Version
 	})
 }
 
 // rediscover resolves the configured entries and greets each address while a member is lost. If all nodes restart at new
 // addresses at once, this is the only way for them to find each other.
 func (ms *Membership) rediscover(ctx context.Context) {
-	entries := slices.Concat(ms.cfg.InitialMembers, ms.cfg.Join)
+	entries := slices.Concat(ms.cfg.Node.InitialMembers, ms.cfg.Node.Join)
 	var last time.Time
 	for {
 		select {
@@ -82,15 +82,15 @@ func (ms *Membership) rediscover(ctx context.Context) {
 		if time.Since(last) < rediscoverInterval || !ms.missesSomebody() {
 			continue
 		}
-		for _, f := range ms.network.Discovery().ExpandAll(ctx, entries) {
-			if f.Address == ms.network.Self().Peer || f.Entry == ms.network.Self().Peer {
+		for _, f := range ms.cfg.Network.Discovery().ExpandAll(ctx, entries) {
+			if f.Address == ms.cfg.Network.Self().Peer || f.Entry == ms.cfg.Network.Self().Peer {
 				continue
 			}
 			ms.greet(f.Address)
 		}
 		// A machine that was rebuilt with an empty disk may know only addresses of nodes that have been replaced since.
 		for _, m := range ms.Members() {
-			if m.ID != ms.self && !ms.gossip.IsAlive(m.ID) {
+			if m.ID != ms.self && !ms.cfg.Gossip.IsAlive(m.ID) {
 				ms.greet(ms.addressOf(m))
 			}
 		}
@@ -100,10 +100,10 @@ func (ms *Membership) rediscover(ctx context.Context) {
 
 // greet says hello to whoever is at an address, and learns who that is.
 func (ms *Membership) greet(address string) {
-	ms.spawn(func() {
-		ctx, cancel := context.WithTimeout(ms.ctx, formationTimeout)
+	ms.cfg.Spawn(func() {
+		ctx, cancel := context.WithTimeout(ms.cfg.Context, formationTimeout)
 		defer cancel()
-		if reply, err := ms.network.Client().Hello(ctx, address); err == nil {
+		if reply, err := ms.cfg.Network.Client().Hello(ctx, address); err == nil {
 			ms.learn(reply)
 		}
 	})
@@ -111,7 +111,7 @@ func (ms *Membership) greet(address string) {
 
 // missesSomebody reports whether no leader is known or a member is silent.
 func (ms *Membership) missesSomebody() bool {
-	k := ms.replica.Running()
+	k := ms.cfg.Replica.Running()
 	if k == nil || k.Leader() == "" {
 		return true
 	}
@@ -120,6 +120,6 @@ func (ms *Membership) missesSomebody() bool {
 			return false
 		}
 		_, silent := k.SilentSince(m.ID)
-		return silent || !ms.gossip.IsAlive(m.ID)
+		return silent || !ms.cfg.Gossip.IsAlive(m.ID)
 	})
 }

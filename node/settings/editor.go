@@ -33,20 +33,12 @@ type EditorConfig struct {
 
 // Editor changes the settings of the whole cluster. It is safe for concurrent use.
 type Editor struct {
-	self       string
-	log        *slog.Logger
-	network    *peer.Network
-	replica    *consensus.Replica
-	membership *membership.Membership
-	settings   *Live
-	api        func() *authapi.Server
+	cfg EditorConfig
 }
 
 // NewEditor returns an editor that works through this node.
 func NewEditor(c EditorConfig) *Editor {
-	return &Editor{
-		self: c.Self, log: c.Log, network: c.Network, replica: c.Replica, membership: c.Membership, settings: c.Settings, api: c.API,
-	}
+	return &Editor{cfg: c}
 }
 
 // settingsReadBound is how long a read of the settings waits to catch up with the leader.
@@ -56,10 +48,10 @@ const settingsReadBound = 500 * time.Millisecond
 func (e *Editor) CatchUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, settingsReadBound)
 	defer cancel()
-	if err := e.replica.Freshness().CatchUp(ctx); err != nil {
-		e.log.Debug("settings read without catching up", "component", "settings", "error", err)
+	if err := e.cfg.Replica.Freshness().CatchUp(ctx); err != nil {
+		e.cfg.Log.Debug("settings read without catching up", "component", "settings", "error", err)
 	}
-	e.settings.Adopt()
+	e.cfg.Settings.Adopt()
 }
 
 // Propose makes a document the cluster's settings, if expected is still the newest version. It returns once they are in force on this node.
@@ -77,11 +69,11 @@ func (e *Editor) propose(ctx context.Context, by operator.Operator, c Change, ex
 	caller := ctx
 	ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
 	defer cancel()
-	if err := e.replica.Freshness().CatchUp(ctx); err != nil {
+	if err := e.cfg.Replica.Freshness().CatchUp(ctx); err != nil {
 		return adminapi.SettingsApplied{}, err
 	}
-	e.settings.Adopt()
-	plan, err := e.settings.plan(c)
+	e.cfg.Settings.Adopt()
+	plan, err := e.cfg.Settings.plan(c)
 	if err != nil {
 		return adminapi.SettingsApplied{}, err
 	}
@@ -99,13 +91,13 @@ func (e *Editor) propose(ctx context.Context, by operator.Operator, c Change, ex
 		if plan.Same {
 			return out, nil
 		}
-		s.FileDigest = e.settings.Newest().FileDigest
+		s.FileDigest = e.cfg.Settings.Newest().FileDigest
 	}
 	unheard, err := e.askSettings(ctx, settingsRequest{Source: source, Text: text, FromFile: fromFile})
 	if err != nil {
 		return out, err
 	}
-	next, err := e.settings.settingsBase().WithSettings(source, text)
+	next, err := e.cfg.Settings.settingsBase().WithSettings(source, text)
 	if err != nil {
 		return out, err
 	}
@@ -114,17 +106,17 @@ func (e *Editor) propose(ctx context.Context, by operator.Operator, c Change, ex
 	}
 	out.Notes = append(out.Notes, unheard...)
 	s.Templates = next.Templates()
-	if err := e.api().Operator.PutSettings(ctx, by, s, changesText(plan.Changes)); err != nil {
+	if err := e.cfg.API().Operator.PutSettings(ctx, by, s, changesText(plan.Changes)); err != nil {
 		var refusal *state.Refusal
 		if errors.As(err, &refusal) && refusal.Code == state.CodeConflict {
 			e.CatchUp(ctx)
-			return out, errSettingsMoved(e.settings.Newest().Version, expected)
+			return out, errSettingsMoved(e.cfg.Settings.Newest().Version, expected)
 		}
 		return out, err
 	}
-	e.settings.Adopt()
+	e.cfg.Settings.Adopt()
 	out.Version, out.Applied = s.Version, true
-	e.settings.addEffects(caller, &out.SettingsPlan, plan.before, plan.after) // only now, so that they cannot delay the change
+	e.cfg.Settings.addEffects(caller, &out.SettingsPlan, plan.before, plan.after) // only now, so that they cannot delay the change
 	return out, nil
 }
 
@@ -132,13 +124,13 @@ func (e *Editor) propose(ctx context.Context, by operator.Operator, c Change, ex
 // could otherwise not read them. accepted means that every member has checked the text.
 func (e *Editor) raiseLevel(ctx context.Context, level uint64, accepted bool) error {
 	switch {
-	case level <= max(e.settings.fsm.Level(), state.Floor):
+	case level <= max(e.cfg.Settings.fsm.Level(), state.Floor):
 		return nil
 	case !accepted:
 		return web.NewAdminProblem(http.StatusConflict, "conflict",
 			fmt.Sprintf("these settings require level %d; apply them when every member runs this version and answers", level))
 	}
-	_, err := e.replica.Propose(ctx, consensus.NewRequestID(), state.RaiseLevel{Level: level})
+	_, err := e.cfg.Replica.Propose(ctx, consensus.NewRequestID(), state.RaiseLevel{Level: level})
 	return err
 }
 
@@ -154,7 +146,7 @@ func (e *Editor) askSettings(ctx context.Context, req settingsRequest) (notes []
 			notes = append(notes, notAsked(who, reply.Err))
 		case len(reply.Value.Problems) > 0:
 			detail := who + " cannot take these settings"
-			if next, err := e.settings.settingsBase().WithSettings(req.Source, req.Text); err == nil && next.Level() > max(e.settings.fsm.Level(), state.Floor) {
+			if next, err := e.cfg.Settings.settingsBase().WithSettings(req.Source, req.Text); err == nil && next.Level() > max(e.cfg.Settings.fsm.Level(), state.Floor) {
 				// The cure comes first, because the status cuts a long message off.
 				detail += fmt.Sprintf("; they require level %d, so upgrade every member first. Its version says", next.Level())
 			}
@@ -167,11 +159,11 @@ func (e *Editor) askSettings(ctx context.Context, req settingsRequest) (notes []
 
 // askMembers returns what each member finds wrong with settings. Whatever changes the newest settings calls it first.
 func (e *Editor) askMembers(ctx context.Context, req settingsRequest) []peer.Reply[settingsReply] {
-	return peer.AskAll(ctx, e.network.Client(), e.membership.Members(), pathSettings, req, maxSettingsAnswer, e.settings.serveSettings)
+	return peer.AskAll(ctx, e.cfg.Network.Client(), e.cfg.Membership.Members(), pathSettings, req, maxSettingsAnswer, e.cfg.Settings.serveSettings)
 }
 
 func (e *Editor) describe(id string) string {
-	return fmt.Sprintf("node %s (%s)", id, e.membership.NodeNames()[id])
+	return fmt.Sprintf("node %s (%s)", id, e.cfg.Membership.NodeNames()[id])
 }
 
 // notAsked returns the note about a member that has not responded.

@@ -47,10 +47,10 @@ func (e *Editor) FollowFile(ctx context.Context, path string) {
 		if ctx.Err() != nil {
 			return
 		}
-		if err != nil && fmt.Sprint(e.settings.FileFailure()) != err.Error() {
-			e.log.Error("settings_file not applied", "component", "settings", "error", err)
+		if err != nil && fmt.Sprint(e.cfg.Settings.FileFailure()) != err.Error() {
+			e.cfg.Log.Error("settings_file not applied", "component", "settings", "error", err)
 		}
-		e.settings.fileFailure.Store(&err)
+		e.cfg.Settings.fileFailure.Store(&err)
 	}
 }
 
@@ -64,14 +64,14 @@ func (lv *Live) FileFailure() error {
 
 // look applies the file if that is due.
 func (f *fileFollower) look(ctx context.Context) error {
-	if f.replica.LeaderID() != f.self {
+	if f.cfg.Replica.LeaderID() != f.cfg.Self {
 		return nil
 	}
 	text, err := textfile.ReadFile(f.path)
 	if err != nil {
 		return err
 	}
-	digest, newest := fmt.Sprintf("%x", sha256.Sum256(text)), f.settings.Newest()
+	digest, newest := fmt.Sprintf("%x", sha256.Sum256(text)), f.cfg.Settings.Newest()
 	switch {
 	case len(bytes.TrimSpace(text)) == 0, digest == newest.FileDigest:
 		return nil
@@ -103,7 +103,7 @@ func sameFile(path, text string) error {
 // apply stores the version, and logs the notes and effects that an operator would have seen in the preview.
 func (f *fileFollower) apply(ctx context.Context, text string, expected uint64, digest string) error {
 	const source = "settings_file"
-	if err := f.settings.RefuseEmpty(source, text); err != nil {
+	if err := f.cfg.Settings.RefuseEmpty(source, text); err != nil {
 		return err
 	}
 	// The file is the whole truth, and cannot be asked.
@@ -111,9 +111,9 @@ func (f *fileFollower) apply(ctx context.Context, text string, expected uint64, 
 	if err != nil {
 		return err
 	}
-	f.log.Info("settings_file applied", "component", "settings", "settings_version", applied.Version, "notes", applied.Notes)
+	f.cfg.Log.Info("settings_file applied", "component", "settings", "settings_version", applied.Version, "notes", applied.Notes)
 	for _, row := range applied.Effects {
-		f.log.Info("effect of settings_file", "component", "settings", "settings_version", applied.Version, "kind", row.Kind, "text", row.Text)
+		f.cfg.Log.Info("effect of settings_file", "component", "settings", "settings_version", applied.Version, "kind", row.Kind, "text", row.Text)
 	}
 	return nil
 }

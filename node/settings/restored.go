@@ -30,17 +30,17 @@ func (e *Editor) CheckBackup(ctx context.Context, newest state.Settings) (confli
 // DigestsUnder returns the digests of all settings that decide who passes on this node, if stored is the newest version. That version
 // need not be able to run.
 func (e *Editor) DigestsUnder(stored state.Settings) map[string]string {
-	live := e.settings.settingsBase().ReadStored(stored)
+	live := e.cfg.Settings.settingsBase().ReadStored(stored)
 	digests := live.Config.LiveDigests()
-	maps.Copy(digests, e.settings.AccessDigests())
+	maps.Copy(digests, e.cfg.Settings.AccessDigests())
 	return digests
 }
 
 // ReplaceRestored applies settings_file at once, if that is due. It reports whether the restored version is no longer the newest.
 func (e *Editor) ReplaceRestored(ctx context.Context, restored state.Settings) bool {
-	if path := e.settings.settingsBase().SettingsFile; path != "" {
+	if path := e.cfg.Settings.settingsBase().SettingsFile; path != "" {
 		follower := fileFollower{Editor: e, path: path}
 		_ = follower.look(ctx) // FollowFile reports a failure
 	}
-	return e.settings.Newest().Version > restored.Version
+	return e.cfg.Settings.Newest().Version > restored.Version
 }

@@ -115,7 +115,7 @@ func (s *Service) handleBeginSignIn(c *edge.Call) error {
 		return err
 	}
 	t.organization = c.Query("organization_id")
-	if err := s.accounts.CheckChoice(t.organization); err != nil {
+	if err := s.cfg.Accounts.CheckChoice(t.organization); err != nil {
 		return err
 	}
 	if address := s.atPublicHost(c, p); address != "" {
@@ -193,7 +193,7 @@ func (s *Service) handleLink(c *edge.Call) error {
 	if err := c.DecodeOptional(&req); err != nil {
 		return err
 	}
-	user, err := s.accounts.OwnAccount(c)
+	user, err := s.cfg.Accounts.OwnAccount(c)
 	if err != nil {
 		return err
 	}
@@ -211,7 +211,7 @@ func (s *Service) handleLink(c *edge.Call) error {
 		}
 		begin = s.issueTicket
 	}
-	if err := s.accounts.Reauthenticate(c, user, req.Password); err != nil {
+	if err := s.cfg.Accounts.Reauthenticate(c, user, req.Password); err != nil {
 		return err
 	}
 	address, err := begin(c, p, req.target, linking{UserID: c.Principal.UserID, SessionID: c.Principal.SessionID})

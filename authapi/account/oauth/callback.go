@@ -44,7 +44,7 @@ func (s *Service) handleCallback(c *edge.Call) error {
 	ctx, cancel := c.Context()
 	defer cancel()
 	// From here on the state is spent, whatever comes of it.
-	_, err = s.cluster.Propose(ctx, state.UseOnce{Once: st.once()})
+	_, err = s.cfg.Cluster.Propose(ctx, state.UseOnce{Once: st.once()})
 	switch {
 	case replica.RefusedWith(err, state.CodeAlreadyUsed):
 		noteFailure(c, p.Name, stateReused, nil)
@@ -91,12 +91,12 @@ func (s *Service) giveUp(c *edge.Call, p *provider, st *signIn, err error) {
 	if errors.As(err, &at) {
 		reason = at.reason
 		if at.cause != nil {
-			s.log.Warn("sign-in with a provider failed", "provider", p.Name, "step", at.reason, "error", at.cause, "request_id", c.RequestID)
+			s.cfg.Logger.Warn("sign-in with a provider failed", "provider", p.Name, "step", at.reason, "error", at.cause, "request_id", c.RequestID)
 		}
 	}
 	pr, listed := web.ProblemOf(err)
 	if !listed {
-		s.log.Error("request failed", "error", err, "route", c.Pattern(), "request_id", c.RequestID)
+		s.cfg.Logger.Error("request failed", "error", err, "route", c.Pattern(), "request_id", c.RequestID)
 	}
 	var told *toldError
 	if !errors.As(err, &told) {
@@ -126,7 +126,7 @@ func (s *Service) linkingUser(st *signIn) *state.User {
 	if st.UserID == "" {
 		return nil
 	}
-	user, err := s.state.User(st.UserID)
+	user, err := s.cfg.State.User(st.UserID)
 	if err != nil {
 		return nil
 	}

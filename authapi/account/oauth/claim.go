@@ -33,7 +33,7 @@ func (s *Service) claim(ctx context.Context, c *edge.Call, p *provider, who *per
 		return identityRefused(c, p.Name, user)
 	}
 	identity := s.newIdentity(c, p, who, user.ID, user.Email)
-	_, err = s.cluster.Propose(ctx, state.ClaimAccount{
+	_, err = s.cfg.Cluster.Propose(ctx, state.ClaimAccount{
 		Identity: identity, ByEmail: true, OldHash: user.PasswordHash, Audit: linked(c, user, identity, "reason", "first_sign_in"),
 	})
 	if replica.RefusedWith(err, state.CodeNotFound) || replica.RefusedWith(err, state.CodeIdentityTaken) {
@@ -84,11 +84,11 @@ func (s *Service) unclaimedAt(a address) (*state.User, error) {
 	if !ok || !a.isProven() {
 		return nil, nil
 	}
-	user, err := s.state.UserByEmail(email)
+	user, err := s.cfg.State.UserByEmail(email)
 	if err != nil || user == nil {
 		return nil, err
 	}
-	identities, err := s.state.IdentitiesOf(user.ID)
+	identities, err := s.cfg.State.IdentitiesOf(user.ID)
 	if err != nil {
 		return nil, err
 	}

@@ -209,7 +209,7 @@ func (s *Service) Configure(cfg Settings) error {
 		return fmt.Errorf("configure providers: %w", err)
 	}
 	s.SetRedirects(redirects)
-	s.browsers.SetProviders(len(next.providers) > 0)
+	s.cfg.Browsers.SetProviders(len(next.providers) > 0)
 	if old := s.clients.Swap(next); old != nil {
 		old.close()
 	}
@@ -240,7 +240,7 @@ func (s *Service) newOAuthClients(cfg Settings) (*clients, error) {
 			problems = append(problems, fmt.Errorf("provider %q: %w", p.Name, err))
 			continue
 		}
-		x.providers[p.Name] = &provider{Provider: p, clock: s.clock, log: s.log.With("provider", p.Name)}
+		x.providers[p.Name] = &provider{Provider: p, clock: s.cfg.Clock, log: s.cfg.Logger.With("provider", p.Name)}
 	}
 	if err := errors.Join(problems...); err != nil {
 		return nil, err

@@ -28,7 +28,7 @@ func (s *Service) currentEmail(ctx context.Context, c *edge.Call, p *provider, w
 	defer cancel()
 	a, err := who.address(ctx, user.Email)
 	if err != nil {
-		s.log.Warn("a provider did not give a user's address; the stored one stays", "provider", p.Name, "error", err, "request_id", c.RequestID)
+		s.cfg.Logger.Warn("a provider did not give a user's address; the stored one stays", "provider", p.Name, "error", err, "request_id", c.RequestID)
 	}
 	email, ok := a.normal()
 	moves := a.assurance == trusted && email != user.Email
@@ -43,12 +43,12 @@ func (s *Service) followEmail(ctx context.Context, c *edge.Call, user *state.Use
 	if now.Email == "" {
 		return
 	}
-	identity, err := s.state.Identity(provider, subject)
+	identity, err := s.cfg.State.Identity(provider, subject)
 	if err == nil && identity != nil && identity.Email != now.Email {
 		err = s.changeEmail(ctx, c, user, *identity, now)
 	}
 	if err != nil {
-		s.log.Warn("a user's new address was not recorded", "user", user.ID, "provider", provider, "error", err, "request_id", c.RequestID)
+		s.cfg.Logger.Warn("a user's new address was not recorded", "user", user.ID, "provider", provider, "error", err, "request_id", c.RequestID)
 	}
 	s.verifyEmail(ctx, c, user.ID, provider, now)
 }
@@ -59,15 +59,15 @@ func (s *Service) verifyEmail(ctx context.Context, c *edge.Call, userID, provide
 	if !now.Proven {
 		return
 	}
-	user, err := s.state.User(userID)
+	user, err := s.cfg.State.User(userID)
 	if user != nil && !user.EmailVerified && slices.Contains(web.EmailForms(now.Email), user.Email) {
 		event := c.Event(account.EventEmailVerified, user.PersonalOrg, replica.KindUser, user.ID, "by", "provider", "provider", provider)
-		_, err = s.cluster.Propose(ctx, state.VerifyEmail{
+		_, err = s.cfg.Cluster.Propose(ctx, state.VerifyEmail{
 			UserID: user.ID, OldEmail: user.Email, NewEmail: user.Email, Audit: []state.AuditEvent{replica.ByUser(user.ID, event)},
 		})
 	}
 	if err != nil {
-		s.log.Warn("a user's address was not marked as verified", "user", userID, "provider", provider, "error", err, "request_id", c.RequestID)
+		s.cfg.Logger.Warn("a user's address was not marked as verified", "user", userID, "provider", provider, "error", err, "request_id", c.RequestID)
 	}
 }
 
@@ -80,9 +80,9 @@ func (s *Service) changeEmail(ctx context.Context, c *edge.Call, user *state.Use
 	identity.Email = email
 	cmd := state.SetEmail{UserID: user.ID, OldEmail: user.Email, NewEmail: user.Email, Identity: &identity}
 	if known && previous == own && email != own {
-		holder, err := s.accounts.UserWithEmail(email)
+		holder, err := s.cfg.Accounts.UserWithEmail(email)
 		if err == nil && now.Proven { // currentEmail has dropped a new address that is only trusted
-			cmd.Take, err = s.accounts.TransferEmail(user, email, account.EventsBy(c, user, "provider", identity.Provider))
+			cmd.Take, err = s.cfg.Accounts.TransferEmail(user, email, account.EventsBy(c, user, "provider", identity.Provider))
 		}
 		if err != nil {
 			return err
@@ -92,11 +92,11 @@ func (s *Service) changeEmail(ctx context.Context, c *edge.Call, user *state.Use
 			cmd.NewEmail = email
 		} else {
 			event.Result = replica.ResultFailure
-			s.log.Warn("a user keeps the previous address, because another account has the new one; correct both with `sluice user set-email`",
+			s.cfg.Logger.Warn("a user keeps the previous address, because another account has the new one; correct both with `sluice user set-email`",
 				"user", user.ID, "other_user", holder.ID, "request_id", c.RequestID)
 		}
 		cmd.Audit = []state.AuditEvent{event}
 	}
-	_, err := s.cluster.Propose(ctx, cmd)
+	_, err := s.cfg.Cluster.Propose(ctx, cmd)
 	return err
 }

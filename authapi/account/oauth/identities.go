@@ -19,8 +19,8 @@ func (s *Service) handleListIdentities(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	s.cluster.CatchUpToRead()
-	identities, err := s.state.IdentitiesOf(c.Principal.UserID)
+	s.cfg.Cluster.CatchUpToRead()
+	identities, err := s.cfg.State.IdentitiesOf(c.Principal.UserID)
 	if err != nil {
 		return err
 	}
@@ -40,7 +40,7 @@ func (s *Service) handleListIdentities(c *edge.Call) error {
 
 // finishLink links the identity to the user who began the link. The state machine refuses if that session has ended meanwhile.
 func (s *Service) finishLink(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person) error {
-	user, err := s.state.User(st.UserID)
+	user, err := s.cfg.State.User(st.UserID)
 	if err != nil {
 		return err
 	}
@@ -79,7 +79,7 @@ func (s *Service) link(ctx context.Context, c *edge.Call, user *state.User, proo
 	if proof.OneTime != "" {
 		err = s.spendLink(ctx, c, user, proof.OneTime, identity)
 	} else {
-		_, err = s.cluster.Propose(ctx, state.LinkIdentity{Identity: identity, SessionID: proof.SessionID, At: c.Now.UnixMilli(), Audit: linked(c, user, identity)})
+		_, err = s.cfg.Cluster.Propose(ctx, state.LinkIdentity{Identity: identity, SessionID: proof.SessionID, At: c.Now.UnixMilli(), Audit: linked(c, user, identity)})
 	}
 	if replica.RefusedWith(err, state.CodeConflict) {
 		return web.NewProblem(http.StatusConflict, state.CodeConflict, "the account already has an identity from this provider; unlink that identity first")
@@ -111,11 +111,11 @@ func (s *Service) handleUnlink(c *edge.Call) error {
 	if err := c.DecodeOptional(&req); err != nil {
 		return err
 	}
-	user, err := s.accounts.OwnAccount(c)
+	user, err := s.cfg.Accounts.OwnAccount(c)
 	if err != nil {
 		return err
 	}
-	identities, err := s.state.IdentitiesOf(user.ID)
+	identities, err := s.cfg.State.IdentitiesOf(user.ID)
 	if err != nil {
 		return err
 	}
@@ -133,7 +133,7 @@ func (s *Service) handleUnlink(c *edge.Call) error {
 	if subject == "" {
 		return &state.Refusal{Code: state.CodeNotFound}
 	}
-	if err := s.accounts.Reauthenticate(c, user, req.Password); err != nil {
+	if err := s.cfg.Accounts.Reauthenticate(c, user, req.Password); err != nil {
 		return err
 	}
 	if !usable {
@@ -141,7 +141,7 @@ func (s *Service) handleUnlink(c *edge.Call) error {
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	_, err = s.cluster.Propose(ctx, state.UnlinkIdentity{
+	_, err = s.cfg.Cluster.Propose(ctx, state.UnlinkIdentity{
 		UserID: user.ID, Provider: name, At: c.Now.UnixMilli(),
 		Audit: []state.AuditEvent{c.Event(account.EventIdentityUnlinked, user.PersonalOrg, replica.KindUser, user.ID, "provider", name, "subject", subject)},
 	})

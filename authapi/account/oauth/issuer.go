@@ -50,7 +50,7 @@ func (s *Service) newIdentity(c *edge.Call, p *provider, who *person, userID, em
 // RecordIssuers assigns the currently configured issuers to the identities that were stored without an issuer. It takes effect
 // once per cluster.
 func (s *Service) RecordIssuers(ctx context.Context) error {
-	if known, err := s.state.ProviderIssuers(); err != nil || known != nil {
+	if known, err := s.cfg.State.ProviderIssuers(); err != nil || known != nil {
 		return err
 	}
 	providers := s.clients.Load().providers
@@ -58,7 +58,7 @@ func (s *Service) RecordIssuers(ctx context.Context) error {
 	for _, name := range slices.Sorted(maps.Keys(providers)) {
 		c.Issuers.Issuers = append(c.Issuers.Issuers, state.Pair{Name: name, Value: providers[name].authority()})
 	}
-	_, err := s.cluster.Propose(ctx, c)
+	_, err := s.cfg.Cluster.Propose(ctx, c)
 	if replica.RefusedWith(err, state.CodeConflict) {
 		return nil // another leader was first
 	}
@@ -68,14 +68,14 @@ func (s *Service) RecordIssuers(ctx context.Context) error {
 // warnOfIssuers logs the providers that have identities from a different issuer. Those identities cannot sign in.
 func (s *Service) warnOfIssuers(x *clients) {
 	for name, p := range x.providers {
-		identities, err := s.state.IdentitiesAt(name, issuerSample)
+		identities, err := s.cfg.State.IdentitiesAt(name, issuerSample)
 		if err != nil {
-			s.log.Warn("the issuers of identities could not be looked at", "error", err, "provider", name)
+			s.cfg.Logger.Warn("the issuers of identities could not be looked at", "error", err, "provider", name)
 			return
 		}
 		for i := range identities {
 			if !p.vouchesFor(&identities[i]) {
-				s.log.Warn("accounts are linked to another issuer of this provider, and cannot sign in with it; if it is the same one, name it in previous_issuers",
+				s.cfg.Logger.Warn("accounts are linked to another issuer of this provider, and cannot sign in with it; if it is the same one, name it in previous_issuers",
 					"provider", name, "issuer", p.authority(), "previous_issuer", identities[i].Issuer)
 				break
 			}

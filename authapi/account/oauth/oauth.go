@@ -63,14 +63,7 @@ type Config struct {
 // Service signs users in through providers. Call Configure before the first request, and Close at the end. It is safe for
 // concurrent use.
 type Service struct {
-	cfg         Config
-	state       replica.State
-	cluster     *replica.Client
-	credentials *credential.Store
-	browsers    *browser.Rules
-	accounts    *account.Service
-	clock       replica.Clock
-	log         *slog.Logger
+	cfg Config
 
 	clients   atomic.Pointer[clients]
 	redirects atomic.Pointer[Redirects]
@@ -78,10 +71,7 @@ type Service struct {
 
 // New returns the Service for cfg. It starts no goroutines.
 func New(cfg Config) *Service {
-	return &Service{
-		cfg: cfg, state: cfg.State, cluster: cfg.Cluster, credentials: cfg.Credentials,
-		browsers: cfg.Browsers, accounts: cfg.Accounts, clock: cfg.Clock, log: cfg.Logger,
-	}
+	return &Service{cfg: cfg}
 }
 
 // Routes returns the endpoints of this package.

@@ -27,7 +27,7 @@ func (s *Service) OneTimeLinks(userID, passwordHash string) ([]string, error) {
 	if len(providers) == 0 {
 		return nil, nil
 	}
-	keys, err := s.credentials.Secrets()
+	keys, err := s.cfg.Credentials.Secrets()
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func (s *Service) openLinkCode(c *edge.Call, p *provider) (link linking, err err
 	if code == "" {
 		return link, nil
 	}
-	keys, err := s.credentials.Secrets()
+	keys, err := s.cfg.Credentials.Secrets()
 	if err != nil {
 		return link, err
 	}
@@ -67,7 +67,7 @@ func (s *Service) spendLink(ctx context.Context, c *edge.Call, user *state.User,
 	}
 	// An empty hash would let a repeated import bring back the password that the operator has replaced.
 	expired := password.OneTimeHash("", c.Now.UnixMilli())
-	_, err := s.cluster.Propose(ctx, state.ClaimAccount{
+	_, err := s.cfg.Cluster.Propose(ctx, state.ClaimAccount{
 		Identity: identity, OldHash: user.PasswordHash, NewHash: expired, Audit: linked(c, user, identity, "reason", "one_time_link"),
 	})
 	if replica.RefusedWith(err, state.CodeNotFound) {

@@ -46,7 +46,7 @@ func (s *Service) checkPageLink(t *target) error {
 
 // issueTicket returns the URL at which a browser begins the link.
 func (s *Service) issueTicket(c *edge.Call, p *provider, t target, link linking) (string, error) {
-	keys, err := s.credentials.Secrets()
+	keys, err := s.cfg.Credentials.Secrets()
 	if err != nil {
 		return "", err
 	}
@@ -60,7 +60,7 @@ func (s *Service) issueTicket(c *edge.Call, p *provider, t target, link linking)
 
 // openTicket sends the browser to the provider.
 func (s *Service) openTicket(c *edge.Call, p *provider, sealed string) error {
-	keys, err := s.credentials.Secrets()
+	keys, err := s.cfg.Credentials.Secrets()
 	if err != nil {
 		return err
 	}
@@ -83,7 +83,7 @@ func (s *Service) openTicket(c *edge.Call, p *provider, sealed string) error {
 
 // returnLinkCode sends the browser back to the page, with a code for the identity.
 func (s *Service) returnLinkCode(c *edge.Call, st *signIn, identity state.Identity, proven bool) error {
-	keys, err := s.credentials.Secrets()
+	keys, err := s.cfg.Credentials.Secrets()
 	if err != nil {
 		return err
 	}
@@ -107,7 +107,7 @@ func (s *Service) redeemLink(c *edge.Call, p *provider, user *state.User, req *l
 	case req.RedirectURI+req.ResponseMode+req.State+req.Password+req.CodeChallenge != "":
 		return web.Invalid("code", "must be sent with code_verifier alone")
 	}
-	keys, err := s.credentials.Secrets()
+	keys, err := s.cfg.Credentials.Secrets()
 	if err != nil {
 		return err
 	}
@@ -128,7 +128,7 @@ func (s *Service) redeemLink(c *edge.Call, p *provider, user *state.User, req *l
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	_, err = s.cluster.Propose(ctx, state.UseOnce{Once: state.Once{Kind: onceCode, Hash: hash, ExpiresAt: code.ExpiresAt}})
+	_, err = s.cfg.Cluster.Propose(ctx, state.UseOnce{Once: state.Once{Kind: onceCode, Hash: hash, ExpiresAt: code.ExpiresAt}})
 	if replica.RefusedWith(err, state.CodeAlreadyUsed) {
 		return refuse("code_reused")
 	}

@@ -16,7 +16,7 @@ import (
 
 func (s *Service) errEmailInUse() *web.Problem {
 	detail := "an account has this e-mail address already: sign in to it another way, and link this identity to it, or ask an operator for a one-time link"
-	return web.NewProblem(http.StatusConflict, "email_in_use", detail+"; if you cannot sign in, "+s.accounts.ResetAdvice())
+	return web.NewProblem(http.StatusConflict, "email_in_use", detail+"; if you cannot sign in, "+s.cfg.Accounts.ResetAdvice())
 }
 
 // errNoAccount is the same whether or not an account has one of the person's addresses.
@@ -93,28 +93,28 @@ func (s *Service) signInPerson(ctx context.Context, c *edge.Call, p *provider, s
 // userWith returns the user who has an identity, or nil. It returns a 409 if the identity belongs to a different issuer. The
 // local state is fresh enough: the callback has just proposed, and the state machine checks the identity again.
 func (s *Service) userWith(c *edge.Call, p *provider, subject string) (*state.User, error) {
-	identity, err := s.state.Identity(p.Name, subject)
+	identity, err := s.cfg.State.Identity(p.Name, subject)
 	if err != nil || identity == nil {
 		return nil, err
 	}
 	if !p.vouchesFor(identity) {
-		s.log.Warn("a sign-in met an identity of another issuer; if it is the same one, name it in previous_issuers",
+		s.cfg.Logger.Warn("a sign-in met an identity of another issuer; if it is the same one, name it in previous_issuers",
 			"provider", p.Name, "issuer", p.authority(), "previous_issuer", identity.Issuer, "request_id", c.RequestID)
 		return nil, errIssuerChanged()
 	}
-	return s.state.User(identity.UserID)
+	return s.cfg.State.User(identity.UserID)
 }
 
 // signInUserWith makes a session of a user by the identity.
 func (s *Service) signInUserWith(ctx context.Context, c *edge.Call, provider, subject string, user *state.User, organizationID, totpCode string, once state.Once) (*account.TokensBody, error) {
-	session, pair, err := s.accounts.SessionFor(c, user, organizationID)
+	session, pair, err := s.cfg.Accounts.SessionFor(c, user, organizationID)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.accounts.SpendCode(c, user, "totp_code", totpCode); err != nil {
+	if err := s.cfg.Accounts.SpendCode(c, user, "totp_code", totpCode); err != nil {
 		return nil, err
 	}
-	_, err = s.cluster.Propose(ctx, state.StartSession{Replaced: account.Replaced(c, user), FactorAt: user.FactorAt, ByIdentity: &state.SignInByIdentity{
+	_, err = s.cfg.Cluster.Propose(ctx, state.StartSession{Replaced: account.Replaced(c, user), FactorAt: user.FactorAt, ByIdentity: &state.SignInByIdentity{
 		Provider: provider, Subject: subject, Session: session, MaxSessions: s.cfg.Auth.MaxSessions, Once: once,
 		Audit: account.Created(c, user, &session, "provider", provider),
 	}})
@@ -133,7 +133,7 @@ func identityRefused(c *edge.Call, provider string, user *state.User) error {
 // registerPerson creates an account with the e-mail address that the provider has verified. If another account has that
 // address and is not locked, only its owner can link the two.
 func (s *Service) registerPerson(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person, session bool) (*account.TokensBody, error) {
-	if s.accounts.MayRegister() != nil {
+	if s.cfg.Accounts.MayRegister() != nil {
 		return nil, s.refuseAddress(c, p, who, errNoAccount(who.emails), nil)
 	}
 	if st.Organization != "" {
@@ -147,7 +147,7 @@ func (s *Service) registerPerson(ctx context.Context, c *edge.Call, p *provider,
 	if !ok {
 		return nil, s.refuseAddress(c, p, who, errEmailNotVerified(), nil)
 	}
-	user := s.accounts.NewUser(c, email, primary.isProven())
+	user := s.cfg.Accounts.NewUser(c, email, primary.isProven())
 	cmd := state.RegisterIdentity{
 		Identity: s.newIdentity(c, p, who, user.ID, email),
 		Audit: []state.AuditEvent{
@@ -157,7 +157,7 @@ func (s *Service) registerPerson(ctx context.Context, c *edge.Call, p *provider,
 	}
 	var pair *account.TokensBody
 	if session {
-		if cmd.Session, pair, err = s.accounts.NewSession(c, &user); err != nil {
+		if cmd.Session, pair, err = s.cfg.Accounts.NewSession(c, &user); err != nil {
 			return nil, err
 		}
 		cmd.Audit = append(cmd.Audit, replica.ByUser(user.ID, c.Event("session.created", user.PersonalOrg, replica.KindSession, cmd.Session.ID, "provider", p.Name)))
@@ -169,21 +169,21 @@ func (s *Service) registerPerson(ctx context.Context, c *edge.Call, p *provider,
 	}
 	replica.InOrder(cmd.Audit...)
 	err = account.WithFreeName(who.name, email, func(username string) error {
-		if err := s.accounts.CheckLegacyEmail(email); err != nil {
+		if err := s.cfg.Accounts.CheckLegacyEmail(email); err != nil {
 			return err
 		}
 		user.Username = username
 		cmd.User = user
 		cmd.Organization = state.Organization{ID: user.PersonalOrg, Name: username, Personal: true, CreatedAt: user.CreatedAt, CreatedBy: user.ID}
-		_, err := s.cluster.Propose(ctx, cmd)
+		_, err := s.cfg.Cluster.Propose(ctx, cmd)
 		return err
 	})
 	if replica.RefusedWith(err, state.CodeEmailTaken) {
-		owner, ownerErr := s.accounts.UserWithEmail(email)
+		owner, ownerErr := s.cfg.Accounts.UserWithEmail(email)
 		return nil, errors.Join(s.refuseAddress(c, p, who, s.errEmailInUse(), owner), ownerErr)
 	}
 	if err == nil {
-		s.accounts.MailFirstCode(c, &user)
+		s.cfg.Accounts.MailFirstCode(c, &user)
 	}
 	return pair, err
 }
@@ -191,7 +191,7 @@ func (s *Service) registerPerson(ctx context.Context, c *edge.Call, p *provider,
 // refuseAddress tells the operator which addresses a refused person came with. owner is the user who has the address, or nil.
 func (s *Service) refuseAddress(c *edge.Call, p *provider, who *person, problem *web.Problem, owner *state.User) error {
 	emails := who.shown()
-	s.log.Info("a sign-in got no account", "provider", p.Name, "reason", problem.Code, "email", emails, "request_id", c.RequestID)
+	s.cfg.Logger.Info("a sign-in got no account", "provider", p.Name, "reason", problem.Code, "email", emails, "request_id", c.RequestID)
 	if owner != nil {
 		emails = owner.Email // the owner reads this event, and must not learn a stranger's other addresses
 	}
@@ -219,7 +219,7 @@ func (s *Service) finishWithCode(ctx context.Context, c *edge.Call, p *provider,
 	if user.DeletedAt != 0 || user.DisabledAt != 0 {
 		return identityRefused(c, p.Name, user)
 	}
-	keys, err := s.credentials.Secrets()
+	keys, err := s.cfg.Credentials.Secrets()
 	if err != nil {
 		return err
 	}
@@ -263,7 +263,7 @@ func (s *Service) handleExchange(c *edge.Call) error {
 	if req.Code == "" {
 		return web.Invalid("code", "is required")
 	}
-	keys, err := s.credentials.Secrets()
+	keys, err := s.cfg.Credentials.Secrets()
 	if err != nil {
 		return err
 	}
@@ -274,10 +274,10 @@ func (s *Service) handleExchange(c *edge.Call) error {
 		return errInvalidCode()
 	}
 	// Another node may just have made the user, or changed the second factor.
-	if err := s.cluster.CatchUpToWrite(); err != nil {
+	if err := s.cfg.Cluster.CatchUpToWrite(); err != nil {
 		return err
 	}
-	user, err := s.state.User(code.UserID)
+	user, err := s.cfg.State.User(code.UserID)
 	if err != nil {
 		return err
 	}
@@ -308,15 +308,15 @@ func (s *Service) handleExchange(c *edge.Call) error {
 		return err
 	}
 	s.followEmail(ctx, c, user, code.Provider, code.Subject, code.reportedEmail)
-	return s.accounts.WritePair(c, pair, pair.Session, cookies)
+	return s.cfg.Accounts.WritePair(c, pair, pair.Session, cookies)
 }
 
 // endExchanged ends the session that a code was exchanged for, if there is one and the cluster still knows the code.
 func (s *Service) endExchanged(ctx context.Context, c *edge.Call, user *state.User, hash []byte) {
 	e := c.Event("session.ended", user.PersonalOrg, replica.KindUser, user.ID, "reason", account.EndCodeReused)
 	e.ActorType, e.ActorID = replica.KindSystem, ""
-	_, err := s.cluster.Propose(ctx, state.EndExchanged{Hash: hash, UserID: user.ID, At: c.Now.UnixMilli(), Reason: account.EndCodeReused, Audit: []state.AuditEvent{e}})
+	_, err := s.cfg.Cluster.Propose(ctx, state.EndExchanged{Hash: hash, UserID: user.ID, At: c.Now.UnixMilli(), Reason: account.EndCodeReused, Audit: []state.AuditEvent{e}})
 	if err != nil {
-		s.log.Error("the session of a code that came twice lives on", "error", err, "user", user.ID, "request_id", c.RequestID)
+		s.cfg.Logger.Error("the session of a code that came twice lives on", "error", err, "user", user.ID, "request_id", c.RequestID)
 	}
 }

@@ -118,7 +118,7 @@ type exchangeCode struct {
 
 // oauthCookie returns the name of the cookie of a state.
 func (s *Service) oauthCookie(state string) string {
-	return s.browsers.OAuthCookiePrefix() + state[:stateName]
+	return s.cfg.Browsers.OAuthCookiePrefix() + state[:stateName]
 }
 
 // setOAuthCookie sets a state's cookie, or with "" removes it. It is SameSite=Lax: the callback is a navigation that comes
@@ -129,7 +129,7 @@ func (s *Service) setOAuthCookie(c *edge.Call, name, value string) {
 	k.SetValue(value)
 	k.SetPath("/")
 	k.SetHTTPOnly(true)
-	k.SetSecure(s.browsers.HTTPS())
+	k.SetSecure(s.cfg.Browsers.HTTPS())
 	k.SetSameSite(fasthttp.CookieSameSiteLaxMode)
 	if value != "" {
 		k.SetMaxAge(int(stateLife / time.Second))
@@ -141,7 +141,7 @@ func (s *Service) setOAuthCookie(c *edge.Call, name, value string) {
 
 // keepSignIn sets the cookie of a sign-in. It removes expired sign-in cookies, and the oldest beyond maxPending.
 func (s *Service) keepSignIn(c *edge.Call, p *provider, st *signIn, state string) error {
-	keys, err := s.credentials.Secrets()
+	keys, err := s.cfg.Credentials.Secrets()
 	if err != nil {
 		return err
 	}
@@ -154,7 +154,7 @@ func (s *Service) keepSignIn(c *edge.Call, p *provider, st *signIn, state string
 		at   int64
 	}
 	var old []pending
-	prefix := s.browsers.OAuthCookiePrefix()
+	prefix := s.cfg.Browsers.OAuthCookiePrefix()
 	for key, value := range c.Header.Cookies() {
 		name := string(key)
 		if !strings.HasPrefix(name, prefix) || len(name) != len(prefix)+stateName || !web.IsToken(key) {
@@ -205,7 +205,7 @@ func (s *Service) begun(c *edge.Call, p *provider, state string) (st *signIn, re
 	if len(value) == 0 {
 		return nil, stateForeign, nil
 	}
-	keys, err := s.credentials.Secrets()
+	keys, err := s.cfg.Credentials.Secrets()
 	if err != nil {
 		return nil, "", err
 	}

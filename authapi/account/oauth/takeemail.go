@@ -12,15 +12,15 @@ import (
 // caller checks that the provider vouches for the address: TrustEmail is not enough. Unless the other account is locked, it may be
 // the same person's and in use, so the person must have asked.
 func (s *Service) takeEmail(c *edge.Call, p *provider, cmd *state.RegisterIdentity, user state.User, asked bool) error {
-	holder, err := s.state.UserByEmail(user.Email)
+	holder, err := s.cfg.State.UserByEmail(user.Email)
 	if err != nil || holder == nil { // nobody has it, or an account of an earlier version has it in another form
 		return err
 	}
-	if !asked && !s.accounts.HasProvisionalEmail(holder) {
+	if !asked && !s.cfg.Accounts.HasProvisionalEmail(holder) {
 		return nil
 	}
 	// The state machine checks this too, but it does not normalize the addresses of identities from earlier versions.
-	identities, err := s.state.IdentitiesOf(holder.ID)
+	identities, err := s.cfg.State.IdentitiesOf(holder.ID)
 	if err != nil {
 		return err
 	}

@@ -114,12 +114,12 @@ func (s *Service) handleCreateKey(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	once, err := s.idempotency.Begin(c)
+	once, err := s.cfg.Idempotency.Begin(c)
 	if err != nil {
 		return err
 	}
 	defer once.End()
-	secret, hash, prefix := s.credentials.NewKey(key.Environment)
+	secret, hash, prefix := s.cfg.Credentials.NewKey(key.Environment)
 	key.Hash, key.Prefix = hash[:], prefix
 	answer, err := s.newKeyBody(c, key)
 	if err != nil {
@@ -132,7 +132,7 @@ func (s *Service) handleCreateKey(c *edge.Call) error {
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	res, err := s.cluster.Propose(ctx, state.CreateKey{
+	res, err := s.cfg.Cluster.Propose(ctx, state.CreateKey{
 		Key: key, Actor: Actor(c, OpManageKeys, key.Scopes...), Idempotency: record,
 		Audit: []state.AuditEvent{c.Event("api_key.created", key.OrganizationID, replica.KindKey, key.ID, CreatedDetail(&key)...)},
 	})
@@ -149,7 +149,7 @@ func (s *Service) handleCreateKey(c *edge.Call) error {
 func (s *Service) newKeyBody(c *edge.Call, key state.APIKey) (*KeyBody, error) {
 	key.RateCapped = true
 	if c.Principal.Owner != "" {
-		maker, err := s.state.Key(c.Principal.KeyID)
+		maker, err := s.cfg.State.Key(c.Principal.KeyID)
 		if err != nil {
 			return nil, err
 		}
@@ -161,7 +161,7 @@ func (s *Service) newKeyBody(c *edge.Call, key state.APIKey) (*KeyBody, error) {
 	if err != nil {
 		return nil, err
 	}
-	states := NewKeyStates(s.state, c.Now)
+	states := NewKeyStates(s.cfg.State, c.Now)
 	states.makers[key.CreatedBy] = state.Lineage{} // no need to read them: a caller whose makers stop it cannot create a key
 	if err := states.Apply(&key); err != nil {
 		return nil, err
@@ -277,7 +277,7 @@ func (s *Service) mayMakeKeys(c *edge.Call) error {
 	}
 	maker := c.Principal.KeyID
 	for range state.MaxKeyChain {
-		key, err := s.state.Key(maker)
+		key, err := s.cfg.State.Key(maker)
 		if err != nil {
 			return err
 		}
@@ -308,7 +308,7 @@ func (s *Service) revocableKey(c *edge.Call) (key *state.APIKey, deleted bool, e
 	if err != nil {
 		return nil, false, err
 	}
-	revocable, deleted, err := replica.Revocable(s.state, key)
+	revocable, deleted, err := replica.Revocable(s.cfg.State, key)
 	if err == nil && !revocable {
 		return nil, false, web.NotFound()
 	}
@@ -320,7 +320,7 @@ func (s *Service) visibleKey(c *edge.Call, id string) (*state.APIKey, error) {
 	if !web.PlainID(id) {
 		return nil, web.NotFound()
 	}
-	key, err := replica.Found(s.cluster, func() (*state.APIKey, error) { return s.state.Key(id) })
+	key, err := replica.Found(s.cfg.Cluster, func() (*state.APIKey, error) { return s.cfg.State.Key(id) })
 	if err != nil {
 		return nil, err
 	}
@@ -341,7 +341,7 @@ func (s *Service) visibleKey(c *edge.Call, id string) (*state.APIKey, error) {
 }
 
 func (s *Service) handleGetKey(c *edge.Call) error {
-	s.cluster.CatchUpToRead()
+	s.cfg.Cluster.CatchUpToRead()
 	key, err := s.managedKey(c)
 	if err != nil {
 		return err
@@ -390,13 +390,13 @@ func (s *Service) handleUpdateKey(c *edge.Call) error {
 	if err := s.permitUpdate(c, key, &cmd); err != nil {
 		return err
 	}
-	descendants := ReadDescendants(s.state, key, c.Now)
+	descendants := ReadDescendants(s.cfg.State, key, c.Now)
 	ctx, cancel := c.Context()
 	defer cancel()
-	if _, err := s.cluster.Propose(ctx, cmd); err != nil {
+	if _, err := s.cfg.Cluster.Propose(ctx, cmd); err != nil {
 		return err
 	}
-	if key, err = s.state.Key(key.ID); err != nil {
+	if key, err = s.cfg.State.Key(key.ID); err != nil {
 		return err
 	}
 	if key == nil || key.RevokedAt != 0 {
@@ -542,7 +542,7 @@ func (s *Service) handleDeleteKey(c *edge.Call) error {
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	if _, err = s.cluster.Propose(ctx, cmd); err != nil {
+	if _, err = s.cfg.Cluster.Propose(ctx, cmd); err != nil {
 		return err
 	}
 	if key.RevokedAt != 0 { // the call has only kept the key from coming back, and a revoked key is gone for its caller

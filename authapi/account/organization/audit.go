@@ -24,7 +24,7 @@ func (s *Service) handleAuditLog(c *edge.Call) error {
 	if filter.OrganizationID == "" {
 		filter.OrganizationID = c.Principal.OrganizationID
 	}
-	s.cluster.CatchUpToRead()
+	s.cfg.Cluster.CatchUpToRead()
 	access, err := s.Allow(c, opReadAudit, filter.OrganizationID)
 	if err != nil {
 		return err
@@ -36,7 +36,7 @@ func (s *Service) handleAuditLog(c *edge.Call) error {
 	if err := web.InvalidFields(wrong); err != nil {
 		return err
 	}
-	log := &auditLog{state: s.state, filter: filter, testOnly: c.Principal.IsTest(), ofSeller: access.org.Seller}
+	log := &auditLog{state: s.cfg.State, filter: filter, testOnly: c.Principal.IsTest(), ofSeller: access.org.Seller}
 	if export, err := wantsNDJSON(c); err != nil {
 		return err
 	} else if export {

@@ -61,8 +61,8 @@ func (s *Service) exportAudit(c *edge.Call, log *auditLog, before string) error 
 		c.HTTP.Response.SkipBody = true
 		return nil
 	}
-	tenant := replica.TenantOf(s.state, log.filter.OrganizationID)
-	if !s.exports.Begin(tenant) {
+	tenant := replica.TenantOf(s.cfg.State, log.filter.OrganizationID)
+	if !s.cfg.Exports.Begin(tenant) {
 		return state.ErrOverloaded
 	}
 	c.HTTP.SetBodyStream(&auditExport{
@@ -95,7 +95,7 @@ func (x *auditExport) Read(p []byte) (int, error) {
 			return 0, io.EOF
 		}
 		if err := x.next(); err != nil {
-			x.service.log.Warn("audit export broken off", "error", err)
+			x.service.cfg.Logger.Warn("audit export broken off", "error", err)
 			return 0, err
 		}
 	}
@@ -131,7 +131,7 @@ func (x *auditExport) next() error {
 func (x *auditExport) Close() error {
 	if !x.closed {
 		x.closed = true
-		x.service.exports.End(x.tenant)
+		x.service.cfg.Exports.End(x.tenant)
 	}
 	return nil
 }
@@ -141,7 +141,7 @@ func (s *Service) Watch(c *edge.Call, op Operation, org string) func() error {
 	// The credential's epoch, because a change may have come since it was checked. The principal ends with the call.
 	caller, keyHash, from, checked := *c.Principal, c.Credential.KeyHash(), c.Client.Addr, c.Credential.Epoch
 	return func() error {
-		if epoch := s.state.Epoch(); epoch != checked {
+		if epoch := s.cfg.State.Epoch(); epoch != checked {
 			if err := s.stillReads(&caller, keyHash, from, op, org); err != nil {
 				return err
 			}
@@ -154,11 +154,11 @@ func (s *Service) Watch(c *edge.Call, op Operation, org string) func() error {
 // WatchKey is [Service.Watch] for a key that reads what belongs to its owner, and so needs no scope.
 func (s *Service) WatchKey(c *edge.Call) func() error {
 	if t := c.Principal.Foreign; t != nil {
-		return s.credentials.WatchOwner(c.Settings, t, c.Now)
+		return s.cfg.Credentials.WatchOwner(c.Settings, t, c.Now)
 	}
 	owner, keyHash, from := c.Principal.Owner, c.Credential.KeyHash(), c.Client.Addr
 	return func() error {
-		now, err := s.credentials.LookupKey(s.settings.Live(), keyHash, s.clock().UnixMilli())
+		now, err := s.cfg.Credentials.LookupKey(s.cfg.Settings.Live(), keyHash, s.cfg.Clock().UnixMilli())
 		return orEnded(err == nil && now.Principal.Owner == owner && now.CheckUse(from) == nil, err)
 	}
 }
@@ -166,28 +166,28 @@ func (s *Service) WatchKey(c *edge.Call) func() error {
 // stillReads returns errExportEnded if a credential may no longer do op in an organization.
 func (s *Service) stillReads(p *credential.Principal, keyHash [32]byte, from netip.Addr, op Operation, org string) error {
 	if p.Method == credential.MethodAPIKey {
-		now, err := s.credentials.LookupKey(s.settings.Live(), keyHash, s.clock().UnixMilli())
+		now, err := s.cfg.Credentials.LookupKey(s.cfg.Settings.Live(), keyHash, s.cfg.Clock().UnixMilli())
 		return orEnded(err == nil && now.Principal.Owner == "" && now.CheckUse(from) == nil && state.ScopeAllows(now.Principal.Scopes, matrix[op].Scope), err)
 	}
-	o, err := s.state.Organization(org)
+	o, err := s.cfg.State.Organization(org)
 	if err != nil {
 		return err
 	}
-	session, err := s.state.Session(p.SessionID)
+	session, err := s.cfg.State.Session(p.SessionID)
 	if err != nil {
 		return err
 	}
-	member, err := s.state.Membership(org, p.UserID)
+	member, err := s.cfg.State.Membership(org, p.UserID)
 	if err != nil {
 		return err
 	}
-	ownDisabled, err := replica.OrganizationDisabled(s.state, p.OrganizationID)
+	ownDisabled, err := replica.OrganizationDisabled(s.cfg.State, p.OrganizationID)
 	if err != nil {
 		return err
 	}
-	user, err := s.state.User(p.UserID)
+	user, err := s.cfg.State.User(p.UserID)
 	open := o != nil && o.DeletedAt == 0 && o.DisabledAt == 0 && !ownDisabled
-	holds := open && session != nil && session.EndedAt == 0 && session.ExpiresAt > s.clock().UnixMilli() &&
+	holds := open && session != nil && session.EndedAt == 0 && session.ExpiresAt > s.cfg.Clock().UnixMilli() &&
 		user != nil && user.DeletedAt == 0 && user.DisabledAt == 0 && member != nil && slices.Contains(matrix[op].Roles, member.Role)
 	return orEnded(holds, err)
 }

@@ -49,7 +49,7 @@ func (s *Service) invite(c *edge.Call, once *idempotency.Once, i state.Invitatio
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	res, err := s.cluster.Propose(ctx, state.Invite{
+	res, err := s.cfg.Cluster.Propose(ctx, state.Invite{
 		Invitation: i, Audit: []state.AuditEvent{invitationEvent(c, "invitation.created", &i)}, Idempotency: record,
 	})
 	return res, answer, err
@@ -149,7 +149,7 @@ func IncludesEnded(query func(name string) string) (bool, error) {
 }
 
 func (s *Service) handleListInvitations(c *edge.Call) error {
-	s.cluster.CatchUpToRead()
+	s.cfg.Cluster.CatchUpToRead()
 	a, err := s.Allow(c, opReadMembers, c.Param(0))
 	if err != nil {
 		return err
@@ -162,7 +162,7 @@ func (s *Service) handleListInvitations(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	found, err := s.state.InvitationsTo(a.org.ID, after, limit+1)
+	found, err := s.cfg.State.InvitationsTo(a.org.ID, after, limit+1)
 	if err != nil {
 		return err
 	}
@@ -175,7 +175,7 @@ func (s *Service) handleListInvitations(c *edge.Call) error {
 
 // handleOwnInvitations lists at most one invitation from each organization: the one that accepting would use.
 func (s *Service) handleOwnInvitations(c *edge.Call) error {
-	s.cluster.CatchUpToRead()
+	s.cfg.Cluster.CatchUpToRead()
 	limit, after, err := c.PageArgs()
 	if err != nil {
 		return err
@@ -186,7 +186,7 @@ func (s *Service) handleOwnInvitations(c *edge.Call) error {
 	}
 	var organizations []string
 	for _, id := range invitees {
-		found, err := s.state.InvitationsOf(id, after, limit+1)
+		found, err := s.cfg.State.InvitationsOf(id, after, limit+1)
 		if err != nil {
 			return err
 		}
@@ -206,7 +206,7 @@ func (s *Service) handleOwnInvitations(c *edge.Call) error {
 		if err != nil {
 			return err
 		}
-		member, err := s.state.Membership(org, c.Principal.UserID) // the sender of an invitation by address could not know
+		member, err := s.cfg.State.Membership(org, c.Principal.UserID) // the sender of an invitation by address could not know
 		if err != nil {
 			return err
 		}
@@ -220,7 +220,7 @@ func (s *Service) handleOwnInvitations(c *edge.Call) error {
 
 // writeInvitations answers with a page. Invitations that are over make the page shorter.
 func (s *Service) writeInvitations(c *edge.Call, found []state.Invitation, next string, withEnded bool) error {
-	list, err := ShowInvitations(s.state, found, c.Now, withEnded)
+	list, err := ShowInvitations(s.cfg.State, found, c.Now, withEnded)
 	if err != nil {
 		return err
 	}
@@ -273,7 +273,7 @@ func ShowInvitations(from replica.State, found []state.Invitation, now time.Time
 
 // inviteesOf returns the ids under which invitations wait for the signed-in user.
 func (s *Service) inviteesOf(c *edge.Call) ([]string, error) {
-	user, err := s.state.User(c.Principal.UserID)
+	user, err := s.cfg.State.User(c.Principal.UserID)
 	if err != nil || user == nil {
 		return nil, err
 	}
@@ -286,14 +286,14 @@ func (s *Service) openInvitations(c *edge.Call, organizationID string, invitees 
 		if !web.PlainID(organizationID) || !web.PlainID(id) {
 			continue
 		}
-		i, err := s.state.Invitation(organizationID, id)
+		i, err := s.cfg.State.Invitation(organizationID, id)
 		if err != nil {
 			return nil, err
 		}
 		if i == nil {
 			continue
 		}
-		open, err := isOpen(s.state, i, c.Now)
+		open, err := isOpen(s.cfg.State, i, c.Now)
 		if err != nil {
 			return nil, err
 		}
@@ -308,7 +308,7 @@ func (s *Service) openInvitations(c *edge.Call, organizationID string, invitees 
 // ownInvitations returns the signed-in user's open invitations to the organization in the path, the newest first, or a 404.
 func (s *Service) ownInvitations(c *edge.Call) ([]state.Invitation, error) {
 	// Another node may just have made an invitation, or verified the address.
-	if err := s.cluster.CatchUpToWrite(); err != nil {
+	if err := s.cfg.Cluster.CatchUpToWrite(); err != nil {
 		return nil, err
 	}
 	invitees, err := s.inviteesOf(c)
@@ -329,14 +329,14 @@ func (s *Service) handleAcceptInvitation(c *edge.Call) error {
 		return err
 	}
 	i := &open[0]
-	if disabled, err := replica.OrganizationDisabled(s.state, i.OrganizationID); disabled || err != nil {
+	if disabled, err := replica.OrganizationDisabled(s.cfg.State, i.OrganizationID); disabled || err != nil {
 		return cmp.Or(err, errDisabled())
 	}
 	m := state.Membership{OrganizationID: i.OrganizationID, UserID: c.Principal.UserID, Role: i.Role, CreatedAt: c.Now.UnixMilli()}
 	event := c.Event("member.added", m.OrganizationID, replica.KindUser, m.UserID, "role", m.Role, "invited_by", i.By.UserID+i.By.KeyID)
 	ctx, cancel := c.Context()
 	defer cancel()
-	_, err = s.cluster.Propose(ctx, state.AcceptInvitation{Membership: m, ByAddress: i.Email != "", Audit: []state.AuditEvent{event}})
+	_, err = s.cfg.Cluster.Propose(ctx, state.AcceptInvitation{Membership: m, ByAddress: i.Email != "", Audit: []state.AuditEvent{event}})
 	if replica.RefusedWith(err, state.CodeForbidden) {
 		return web.NewProblem(http.StatusConflict, "conflict",
 			"the sender can no longer give the role, or the user has left the organization since; ask for a new invitation")
@@ -379,7 +379,7 @@ func (s *Service) handleWithdrawInvitation(c *edge.Call) error {
 		invitee = state.AddressID(email)
 	}
 	// Another node may just have made or replaced it.
-	if err := s.cluster.CatchUpToWrite(); err != nil {
+	if err := s.cfg.Cluster.CatchUpToWrite(); err != nil {
 		return err
 	}
 	open, err := s.openInvitations(c, a.org.ID, invitee)
@@ -402,7 +402,7 @@ func (s *Service) handleWithdrawInvitation(c *edge.Call) error {
 func (s *Service) endInvitation(c *edge.Call, i *state.Invitation, event state.AuditEvent) error {
 	ctx, cancel := c.Context()
 	defer cancel()
-	_, err := s.cluster.Propose(ctx, state.EndInvitation{
+	_, err := s.cfg.Cluster.Propose(ctx, state.EndInvitation{
 		OrganizationID: i.OrganizationID, UserID: i.Invitee(), Actor: Actor(c, opManageMembers), Audit: []state.AuditEvent{event},
 	})
 	return err

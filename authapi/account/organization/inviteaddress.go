@@ -42,7 +42,7 @@ func (s *Service) inviteAddress(c *edge.Call, once *idempotency.Once, org *state
 // such account, and is exempt.
 func (s *Service) admitSender(c *edge.Call) (sender *state.User, refund func(), err error) {
 	// Another node may just have verified the address.
-	if err := s.cluster.CatchUpToWrite(); err != nil {
+	if err := s.cfg.Cluster.CatchUpToWrite(); err != nil {
 		return nil, nil, err
 	}
 	sender, err = s.accountBehind(c)
@@ -69,7 +69,7 @@ func (s *Service) accountBehind(c *edge.Call) (*state.User, error) {
 			return nil, err
 		}
 	}
-	user, err := s.state.User(id)
+	user, err := s.cfg.State.User(id)
 	if err == nil && user == nil {
 		return nil, web.NoCredential()
 	}
@@ -78,16 +78,16 @@ func (s *Service) accountBehind(c *edge.Call) (*state.User, error) {
 
 // userBehindKey returns the id of the user from whom a key descends, or "" for an operator's key.
 func (s *Service) userBehindKey(keyID string) (string, error) {
-	key, failed := s.state.Key(keyID)
+	key, failed := s.cfg.State.Key(keyID)
 	if key == nil {
 		return "", cmp.Or[error](failed, web.NoCredential())
 	}
 	lineage := state.LineageOf(key.CreatedBy, func(id string) *state.User {
-		user, err := s.state.User(id)
+		user, err := s.cfg.State.User(id)
 		failed = errors.Join(failed, err)
 		return user
 	}, func(id string) *state.APIKey {
-		maker, err := s.state.Key(id)
+		maker, err := s.cfg.State.Key(id)
 		failed = errors.Join(failed, err)
 		return maker
 	})
@@ -113,7 +113,7 @@ invitation, ignore it. Nothing happens unless you accept.
 // invitationLetter returns the mail for the caller's invitation.
 func (s *Service) invitationLetter(c *edge.Call, org *state.Organization, role string) (subject, text string) {
 	from := "The invitation was sent automatically, so it names no sender."
-	sender, _ := s.state.User(c.Principal.UserID) // a mail without its sender is better than no mail
+	sender, _ := s.cfg.State.User(c.Principal.UserID) // a mail without its sender is better than no mail
 	address := senderEmail(sender)
 	if address != "" {
 		from = "The sender's verified address is <" + address + ">."
@@ -130,7 +130,7 @@ func (s *Service) invitationLetter(c *edge.Call, org *state.Organization, role s
 
 // nameInMail describes an organization. A personal one has its owner's username until it is renamed, and mails name no username.
 func (s *Service) nameInMail(org *state.Organization) string {
-	namesake, _ := s.state.UserByName(org.Name) // after a failure, the name does no harm
+	namesake, _ := s.cfg.State.UserByName(org.Name) // after a failure, the name does no harm
 	if namesake != nil && namesake.PersonalOrg == org.ID {
 		return "a personal organization"
 	}

@@ -146,7 +146,7 @@ func (s *Service) mayExtend(c *edge.Call, key *state.APIKey, expiresAt int64) er
 	if c.Principal.Owner == "" || state.Sooner(key.ExpiresAt, expiresAt) == expiresAt || key.CreatedBy == c.Principal.KeyID {
 		return nil
 	}
-	caller, err := s.state.Key(c.Principal.KeyID)
+	caller, err := s.cfg.State.Key(c.Principal.KeyID)
 	if err != nil || caller == nil { // the rules refuse an actor that is gone
 		return err
 	}

@@ -31,13 +31,13 @@ func (s *Service) mayChooseOwner(c *edge.Call, owner string) error {
 // pays reports whether an owner in the caller's organization has a plan or a live balance.
 func (s *Service) pays(c *edge.Call, owner string) (bool, error) {
 	org := c.Principal.OrganizationID
-	record, err := replica.OwnerOf(s.state, org, owner)
+	record, err := replica.OwnerOf(s.cfg.State, org, owner)
 	if err != nil || record != nil && record.Plan != "" {
 		return err == nil, err
 	}
 	for _, p := range c.Settings.BalancePolicies() {
 		name := quota.BalanceName{Organization: org, Policy: p.Stored, By: quota.ByOwner, Subject: owner}
-		r, err := quota.Read[quota.Record](s.state, quota.RecordKey(name.ID()))
+		r, err := quota.Read[quota.Record](s.cfg.State, quota.RecordKey(name.ID()))
 		if err != nil || r.Balance != nil && c.Settings.IsLive(name) {
 			return err == nil, err
 		}

@@ -313,7 +313,7 @@ func (s *Service) bounds(c *edge.Call) (state.KeyBounds, error) {
 	if c.Principal.Method != credential.MethodAPIKey {
 		return state.KeyBounds{}, nil
 	}
-	key, err := s.state.Key(c.Principal.KeyID)
+	key, err := s.cfg.State.Key(c.Principal.KeyID)
 	if err != nil || key == nil { // the rules refuse an actor that is gone
 		return state.KeyBounds{}, err
 	}

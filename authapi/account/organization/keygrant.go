@@ -35,7 +35,7 @@ func UnlistedScopes(from replica.State, client *replica.Client, set *policy.Set,
 
 // checkGrant refuses the scopes of [UnlistedScopes].
 func (s *Service) checkGrant(c *edge.Call, organizationID string, scopes, had []string) error {
-	unlisted, err := UnlistedScopes(s.state, s.cluster, c.Settings, organizationID, scopes, had)
+	unlisted, err := UnlistedScopes(s.cfg.State, s.cfg.Cluster, c.Settings, organizationID, scopes, had)
 	if err != nil || unlisted == nil {
 		return err
 	}

@@ -44,7 +44,7 @@ func (s *Service) writeKey(c *edge.Call, key *state.APIKey, affected *AffectedKe
 		return err
 	}
 	c.HTTP.Response.Header.Set("ETag", key.ETag())
-	if err := NewKeyStates(s.state, c.Now).Apply(key); err != nil {
+	if err := NewKeyStates(s.cfg.State, c.Now).Apply(key); err != nil {
 		return err
 	}
 	body := NewKeyBody(c.Settings, key, a, &usage[0])
@@ -54,14 +54,14 @@ func (s *Service) writeKey(c *edge.Call, key *state.APIKey, affected *AffectedKe
 
 // keysAccount reads what decides the limits of a key.
 func (s *Service) keysAccount(key *state.APIKey, now time.Time) (policy.Account, error) {
-	org, err := s.state.Organization(key.OrganizationID)
+	org, err := s.cfg.State.Organization(key.OrganizationID)
 	if err != nil {
 		return policy.Account{}, err
 	}
 	if org == nil {
 		return policy.Account{}, web.NotFound()
 	}
-	return AccountOf(s.state, org, key.Owner, now)
+	return AccountOf(s.cfg.State, org, key.Owner, now)
 }
 
 var keyListQuery = slices.Concat([]string{"organization_id", "search"}, KeyFilterQuery, edge.PageQuery)
@@ -71,7 +71,7 @@ func expiredAt(k *state.APIKey, now time.Time) bool {
 }
 
 func (s *Service) handleListKeys(c *edge.Call) error {
-	s.cluster.CatchUpToRead()
+	s.cfg.Cluster.CatchUpToRead()
 	org := c.Query("organization_id")
 	if org == "" {
 		org = c.Principal.OrganizationID
@@ -130,7 +130,7 @@ func (s *Service) callersFilter(c *edge.Call, org string) (KeyFilter, error) {
 	if f.prefix == "" {
 		return f, nil
 	}
-	whole, err := s.state.KeyByHash(sha256.Sum256([]byte(f.prefix))) // an imported key may be short
+	whole, err := s.cfg.State.KeyByHash(sha256.Sum256([]byte(f.prefix))) // an imported key may be short
 	if whole != nil && whole.OrganizationID == org {
 		return f, web.Invalid("prefix", "must be only the beginning of a key: a whole key must not appear in a URL")
 	}
@@ -139,13 +139,13 @@ func (s *Service) callersFilter(c *edge.Call, org string) (KeyFilter, error) {
 
 // selectKeys returns one page of keys and the cursor of the next page, or "" for the last page. See MaxKeysScanned.
 func (s *Service) selectKeys(c *edge.Call, org, after string, limit int, filter KeyFilter) (keys []state.APIKey, next string, err error) {
-	states := NewKeyStates(s.state, c.Now)
+	states := NewKeyStates(s.cfg.State, c.Now)
 	for looked := 0; ; {
 		page := KeyPage
 		if filter == (KeyFilter{}) && looked == 0 {
 			page = min(limit+1, KeyPage)
 		}
-		batch, err := filter.Candidates(s.state, org, after, page)
+		batch, err := filter.Candidates(s.cfg.State, org, after, page)
 		if err != nil {
 			return nil, "", err
 		}
@@ -188,7 +188,7 @@ type KeyStats struct {
 
 func (s *Service) handleKeyStats(c *edge.Call) error {
 	org := c.Param(0)
-	s.cluster.CatchUpToRead()
+	s.cfg.Cluster.CatchUpToRead()
 	if _, err := s.Allow(c, OpManageKeys, org); err != nil {
 		return err
 	}
@@ -196,7 +196,7 @@ func (s *Service) handleKeyStats(c *edge.Call) error {
 	if c.Principal.IsTest() {
 		visible.environment = credential.EnvTest
 	}
-	stats, err := CountKeys(s.state, s.cfg.KeyUsage, org, visible, c.Now)
+	stats, err := CountKeys(s.cfg.State, s.cfg.KeyUsage, org, visible, c.Now)
 	if err != nil {
 		return err
 	}

@@ -29,7 +29,7 @@ func (s *Service) noteRepetition(c *edge.Call, once *idempotency.Once, res state
 	var cmd state.Command = state.RepeatSecret{KeyID: key.ID, Actor: actor, Audit: events}
 	ctx, cancel := c.Context()
 	defer cancel()
-	if _, err := s.cluster.Propose(ctx, cmd); !replica.RefusedWith(err, state.CodeNotFound) { // a revoked key's secret opens nothing
+	if _, err := s.cfg.Cluster.Propose(ctx, cmd); !replica.RefusedWith(err, state.CodeNotFound) { // a revoked key's secret opens nothing
 		return err
 	}
 	return nil

@@ -28,7 +28,7 @@ type restoreKeysRequest struct {
 // The caller must name a time before the leak. Keys that were shown or changed since then may be in the thief's hands.
 // They stay disabled, and so do the keys that they descend from.
 func (s *Service) handleRestoreKeys(c *edge.Call) error {
-	if err := s.cluster.CatchUpToWrite(); err != nil {
+	if err := s.cfg.Cluster.CatchUpToWrite(); err != nil {
 		return err
 	}
 	maker, filter, err := s.readRestore(c)
@@ -54,12 +54,12 @@ func (s *Service) handleRestoreKeys(c *edge.Call) error {
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	if err := ProposeUpdates(ctx, s.cluster, cmds); err != nil {
+	if err := ProposeUpdates(ctx, s.cfg.Cluster, cmds); err != nil {
 		return err
 	}
-	restored, states := keys[:0], NewKeyStates(s.state, c.Now)
+	restored, states := keys[:0], NewKeyStates(s.cfg.State, c.Now)
 	for i := range cmds {
-		key, err := s.state.Key(cmds[i].KeyID)
+		key, err := s.cfg.State.Key(cmds[i].KeyID)
 		if err == nil && key != nil {
 			err = states.Apply(key)
 		}

@@ -57,7 +57,7 @@ func rotatesItself(c *edge.Call) bool {
 func (s *Service) keyToRotate(c *edge.Call) (key *state.APIKey, cmd state.RotateKey, err error) {
 	scopes := c.Principal.Scopes
 	if rotatesItself(c) && !state.ScopeAllows(scopes, scopeManageKeys) && state.ScopeAllows(scopes, state.ScopeRotateSelf) {
-		if key, err = s.state.Key(c.Principal.KeyID); err != nil {
+		if key, err = s.cfg.State.Key(c.Principal.KeyID); err != nil {
 			return nil, cmd, err
 		}
 		if key == nil || !key.RotatesItself {
@@ -82,7 +82,7 @@ func (s *Service) keyToRotate(c *edge.Call) (key *state.APIKey, cmd state.Rotate
 
 func (s *Service) handleRotateKey(c *edge.Call) error {
 	// The present secret is compared and swapped: this node must know it.
-	if err := s.cluster.CatchUpToWrite(); err != nil {
+	if err := s.cfg.Cluster.CatchUpToWrite(); err != nil {
 		return err
 	}
 	key, cmd, err := s.keyToRotate(c)
@@ -104,7 +104,7 @@ func (s *Service) handleRotateKey(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	once, err := s.idempotency.Begin(c)
+	once, err := s.cfg.Idempotency.Begin(c)
 	if err != nil {
 		return err
 	}
@@ -118,7 +118,7 @@ func (s *Service) handleRotateKey(c *edge.Call) error {
 		cmd.OldHash = nil
 	}
 	at := c.Now.UnixMilli()
-	secret, hash, prefix := s.credentials.NewKey(key.Environment)
+	secret, hash, prefix := s.cfg.Credentials.NewKey(key.Environment)
 	answer := rotateKeyResponse{
 		ID: key.ID, Key: secret, Prefix: prefix, Name: key.Name, RotatedAt: web.FormatTime(at), PreviousUntil: web.TimeOrNull(previousUntil),
 	}
@@ -130,7 +130,7 @@ func (s *Service) handleRotateKey(c *edge.Call) error {
 	defer cancel()
 	cmd.NewHash, cmd.NewPrefix, cmd.At, cmd.PreviousUntil, cmd.Idempotency = hash[:], prefix, at, previousUntil, record
 	cmd.Audit = []state.AuditEvent{c.Event("api_key.rotated", key.OrganizationID, replica.KindKey, key.ID, "grace_period_seconds", fmt.Sprint(grace))}
-	res, err := s.cluster.Propose(ctx, cmd)
+	res, err := s.cfg.Cluster.Propose(ctx, cmd)
 	if replica.RefusedWith(err, state.CodeConflict) && expired != nil {
 		return expired
 	}

@@ -141,8 +141,8 @@ func (s *Service) access(c *edge.Call, organizationID string) (Access, error) {
 			return Access{}, s.notYours(organizationID)
 		}
 	case credential.MethodJWT:
-		m, err := replica.Found(s.cluster, func() (*state.Membership, error) {
-			return s.state.Membership(organizationID, c.Principal.UserID)
+		m, err := replica.Found(s.cfg.Cluster, func() (*state.Membership, error) {
+			return s.cfg.State.Membership(organizationID, c.Principal.UserID)
 		})
 		if err != nil {
 			return Access{}, err
@@ -155,7 +155,7 @@ func (s *Service) access(c *edge.Call, organizationID string) (Access, error) {
 		return Access{}, web.NoCredential()
 	}
 	var err error
-	if a.org, err = s.state.Organization(organizationID); err != nil {
+	if a.org, err = s.cfg.State.Organization(organizationID); err != nil {
 		return Access{}, err
 	}
 	if a.org == nil || a.org.DeletedAt != 0 {
@@ -208,7 +208,7 @@ func (s *Service) allowOwn(c *edge.Call, op Operation) error {
 // exists, because a mistyped id is not an attack. The event goes to the caller's log, and the answer is the same.
 func (s *Service) notYours(organizationID string) error {
 	p := web.NotFound()
-	if org, err := s.state.Organization(organizationID); err == nil && org != nil {
+	if org, err := s.cfg.State.Organization(organizationID); err == nil && org != nil {
 		return p.Concerning("", replica.KindOrganization, organizationID, replica.WhyForeign)
 	}
 	return p

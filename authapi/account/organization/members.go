@@ -56,17 +56,17 @@ func (r userRequest) check(wrong []web.FieldError) []web.FieldError {
 // userOf returns the user that a request names. Unknown, deleted, disabled and locked users all get the same 404. A locked
 // account may be a stranger's, who would keep a role after correcting the address.
 func (s *Service) userOf(r userRequest) (*state.User, error) {
-	read := func() (*state.User, error) { return s.state.User(r.UserID) }
+	read := func() (*state.User, error) { return s.cfg.State.User(r.UserID) }
 	if r.Username != "" {
 		name, ok := web.NormalUsername(r.Username)
 		if !ok {
 			return nil, web.NoSuchUser()
 		}
-		read = func() (*state.User, error) { return s.state.UserByName(name) }
+		read = func() (*state.User, error) { return s.cfg.State.UserByName(name) }
 	} else if !web.PlainID(r.UserID) {
 		return nil, web.NoSuchUser()
 	}
-	user, err := replica.Found(s.cluster, read)
+	user, err := replica.Found(s.cfg.Cluster, read)
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +85,7 @@ func CheckRole(role string, wrong []web.FieldError) []web.FieldError {
 }
 
 func (s *Service) handleListMembers(c *edge.Call) error {
-	s.cluster.CatchUpToRead()
+	s.cfg.Cluster.CatchUpToRead()
 	a, err := s.Allow(c, opReadMembers, c.Param(0))
 	if err != nil {
 		return err
@@ -94,7 +94,7 @@ func (s *Service) handleListMembers(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	members, err := s.state.MembersOf(a.org.ID, after, limit+1)
+	members, err := s.cfg.State.MembersOf(a.org.ID, after, limit+1)
 	if err != nil {
 		return err
 	}
@@ -132,7 +132,7 @@ func (s *Service) showMember(m *state.Membership, withAddress bool) (*memberBody
 
 // username returns "" for a user that is gone.
 func (s *Service) username(userID string) (string, error) {
-	user, err := s.state.User(userID)
+	user, err := s.cfg.State.User(userID)
 	if err != nil || user == nil {
 		return "", err
 	}
@@ -140,7 +140,7 @@ func (s *Service) username(userID string) (string, error) {
 }
 
 func (s *Service) handleGetMember(c *edge.Call) error {
-	s.cluster.CatchUpToRead()
+	s.cfg.Cluster.CatchUpToRead()
 	a, err := s.Allow(c, opReadMembers, c.Param(0))
 	if err != nil {
 		return err
@@ -157,7 +157,7 @@ func (s *Service) memberOf(a Access, userID string) (*state.Membership, error) {
 	if !web.PlainID(userID) {
 		return nil, web.NotFound()
 	}
-	m, err := replica.Found(s.cluster, func() (*state.Membership, error) { return s.state.Membership(a.org.ID, userID) })
+	m, err := replica.Found(s.cfg.Cluster, func() (*state.Membership, error) { return s.cfg.State.Membership(a.org.ID, userID) })
 	if err != nil {
 		return nil, err
 	}
@@ -214,7 +214,7 @@ func (s *Service) handleAddMember(c *edge.Call) error {
 	if err := web.InvalidFields(req.check()); err != nil {
 		return err
 	}
-	once, err := s.idempotency.Begin(c)
+	once, err := s.cfg.Idempotency.Begin(c)
 	if err != nil {
 		return err
 	}
@@ -237,7 +237,7 @@ func (s *Service) handleAddMember(c *edge.Call) error {
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	res, err := s.cluster.Propose(ctx, state.AddMember{
+	res, err := s.cfg.Cluster.Propose(ctx, state.AddMember{
 		Membership: m, Actor: Actor(c, opManageMembers), Idempotency: record,
 		Audit: []state.AuditEvent{c.Event("member.added", a.org.ID, replica.KindUser, user.ID, "role", m.Role)},
 	})
@@ -272,7 +272,7 @@ func (s *Service) handleUpdateMember(c *edge.Call) error {
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	_, err = s.cluster.Propose(ctx, state.UpdateMember{
+	_, err = s.cfg.Cluster.Propose(ctx, state.UpdateMember{
 		OrganizationID: a.org.ID, UserID: m.UserID, Role: req.Role, Actor: Actor(c, opManageMembers), At: c.Now.UnixMilli(),
 		Audit: []state.AuditEvent{c.Event("member.updated", a.org.ID, replica.KindUser, m.UserID, "from", m.Role, "role", req.Role)},
 	})
@@ -301,7 +301,7 @@ func (s *Service) handleRemoveMember(c *edge.Call) error {
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	_, err = s.cluster.Propose(ctx, state.RemoveMember{
+	_, err = s.cfg.Cluster.Propose(ctx, state.RemoveMember{
 		OrganizationID: a.org.ID, UserID: m.UserID, Actor: Actor(c, op), At: c.Now.UnixMilli(),
 		Audit: []state.AuditEvent{c.Event("member.removed", a.org.ID, replica.KindUser, m.UserID, "role", m.Role)},
 	})

@@ -71,24 +71,12 @@ type Config struct {
 
 // Service answers the requests about organizations, members, API keys and audit logs. It is safe for concurrent use.
 type Service struct {
-	cfg         Config
-	state       replica.State
-	cluster     *replica.Client
-	credentials *credential.Store
-	settings    policy.InForce
-	idempotency *idempotency.Store
-	exports     *queue.Semaphore
-	clock       replica.Clock
-	log         *slog.Logger
+	cfg Config
 }
 
 // New returns the Service for cfg. It starts no goroutines.
 func New(cfg Config) *Service {
-	return &Service{
-		cfg: cfg, state: cfg.State, cluster: cfg.Cluster, credentials: cfg.Credentials,
-		settings: cfg.Settings, idempotency: cfg.Idempotency, exports: cfg.Exports, clock: cfg.Clock,
-		log: cfg.Logger,
-	}
+	return &Service{cfg: cfg}
 }
 
 // Routes returns the endpoints of this package.

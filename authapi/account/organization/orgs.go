@@ -37,7 +37,7 @@ func NewBody(o *state.Organization, role string) *Body {
 // body is NewBody with the present name of the plan.
 func (s *Service) body(o *state.Organization, role string) *Body {
 	b := NewBody(o, role)
-	b.Plan = web.TextOrNull(s.settings.Live().PlanName(o.Plan))
+	b.Plan = web.TextOrNull(s.cfg.Settings.Live().PlanName(o.Plan))
 	return b
 }
 
@@ -89,7 +89,7 @@ func (s *Service) handleCreateOrganization(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	once, err := s.idempotency.Begin(c)
+	once, err := s.cfg.Idempotency.Begin(c)
 	if err != nil {
 		return err
 	}
@@ -107,7 +107,7 @@ func (s *Service) handleCreateOrganization(c *edge.Call) error {
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	res, err := s.cluster.Propose(ctx, cmd)
+	res, err := s.cfg.Cluster.Propose(ctx, cmd)
 	if err != nil {
 		return err
 	}
@@ -123,11 +123,11 @@ func (s *Service) handleListOrganizations(c *edge.Call) error {
 	if wrong := filter.check(); wrong != "" {
 		return web.Invalid("metadata", wrong)
 	}
-	s.cluster.CatchUpToRead()
+	s.cfg.Cluster.CatchUpToRead()
 	list, next := []*Body{}, ""
 	memberships := []state.Membership{{OrganizationID: c.Principal.OrganizationID}} // of a key: its own organization
 	if c.Principal.Method == credential.MethodJWT {
-		if memberships, err = s.state.MembershipsOf(c.Principal.UserID); err != nil {
+		if memberships, err = s.cfg.State.MembershipsOf(c.Principal.UserID); err != nil {
 			return err
 		}
 	}
@@ -135,7 +135,7 @@ func (s *Service) handleListOrganizations(c *edge.Call) error {
 		if m.OrganizationID <= after {
 			continue
 		}
-		org, err := s.state.Organization(m.OrganizationID)
+		org, err := s.cfg.State.Organization(m.OrganizationID)
 		if err != nil {
 			return err
 		}
@@ -152,7 +152,7 @@ func (s *Service) handleListOrganizations(c *edge.Call) error {
 }
 
 func (s *Service) handleGetOrganization(c *edge.Call) error {
-	s.cluster.CatchUpToRead()
+	s.cfg.Cluster.CatchUpToRead()
 	a, err := s.Allow(c, opReadOrganization, c.Param(0))
 	if err != nil {
 		return err
@@ -202,7 +202,7 @@ func (s *Service) handleUpdateOrganization(c *edge.Call) error {
 		cmd.Audit = []state.AuditEvent{c.Event("organization.updated", a.org.ID, replica.KindOrganization, a.org.ID, detail...)}
 		ctx, cancel := c.Context()
 		defer cancel()
-		if _, err := s.cluster.Propose(ctx, cmd); err != nil {
+		if _, err := s.cfg.Cluster.Propose(ctx, cmd); err != nil {
 			return err
 		}
 	}
@@ -226,7 +226,7 @@ func (s *Service) handleDeleteOrganization(c *edge.Call) error {
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	_, err = s.cluster.Propose(ctx, state.DeleteOrg{
+	_, err = s.cfg.Cluster.Propose(ctx, state.DeleteOrg{
 		OrganizationID: a.org.ID, Actor: Actor(c, OpDeleteOrganization), At: c.Now.UnixMilli(),
 		Audit: []state.AuditEvent{c.Event("organization.deleted", a.org.ID, replica.KindOrganization, a.org.ID, "name", a.org.Name)},
 	})
@@ -242,7 +242,7 @@ func (s *Service) handleTransferOrganization(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	once, err := s.idempotency.Begin(c)
+	once, err := s.cfg.Idempotency.Begin(c)
 	if err != nil {
 		return err
 	}
@@ -275,7 +275,7 @@ func (s *Service) handleTransferOrganization(c *edge.Call) error {
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	res, err := s.cluster.Propose(ctx, state.TransferOrg{
+	res, err := s.cfg.Cluster.Propose(ctx, state.TransferOrg{
 		OrganizationID: a.org.ID, ToUserID: user.ID, Actor: Actor(c, opTransferOrganization), At: c.Now.UnixMilli(), Idempotency: record,
 		Audit: []state.AuditEvent{c.Event("organization.transferred", a.org.ID, replica.KindOrganization, a.org.ID, "from", c.Principal.UserID, "to", user.ID)},
 	})

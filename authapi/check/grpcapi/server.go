@@ -89,7 +89,6 @@ type Config struct {
 // Server answers gRPC calls. All methods are safe for concurrent use.
 type Server struct {
 	cfg    Config
-	log    *slog.Logger
 	digest [sha256.Size]byte // of the token
 	grpc   *grpc.Server
 	health *health.Server
@@ -106,7 +105,7 @@ func New(cfg Config) *Server {
 	}
 	cfg.MaxStreams, cfg.MaxConns = cmp.Or(cfg.MaxStreams, DefaultMaxStreams), cmp.Or(cfg.MaxConns, DefaultMaxConns)
 	s := &Server{
-		cfg: cfg, log: cfg.Logger, digest: sha256.Sum256([]byte(cfg.Token)), health: health.NewServer(), stop: make(chan struct{}),
+		cfg: cfg, digest: sha256.Sum256([]byte(cfg.Token)), health: health.NewServer(), stop: make(chan struct{}),
 	}
 	options := []grpc.ServerOption{
 		grpc.ForceServerCodecV2(codec{encoding.GetCodecV2("proto")}),
@@ -250,7 +249,7 @@ type endingStream struct {
 func (s endingStream) Context() context.Context { return s.ctx }
 
 func (s *Server) panicked(method string, reason any) error {
-	s.log.Error("handler panicked", "panic", fmt.Sprint(reason), "method", method, "stack", string(debug.Stack()))
+	s.cfg.Logger.Error("handler panicked", "panic", fmt.Sprint(reason), "method", method, "stack", string(debug.Stack()))
 	return status.Error(codes.Internal, "something went wrong on this node; see its log")
 }
 
@@ -297,7 +296,7 @@ func (s *Server) failure(method string, err error) error {
 	case errors.Is(err, ratelimit.ErrDescriptor), errors.Is(err, ratelimit.ErrGubernator):
 		return status.Error(codes.InvalidArgument, err.Error())
 	}
-	s.log.Error("call failed", "method", method, "error", err)
+	s.cfg.Logger.Error("call failed", "method", method, "error", err)
 	return status.Error(codes.Internal, "something went wrong on this node; see its log")
 }
 

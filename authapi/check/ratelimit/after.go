@@ -24,7 +24,7 @@ func chargesAfter(list []check) bool {
 func (s *Service) spendChecks(set *policy.Set, slots []checkSlot) (covered bool, err error) {
 	for i := range slots { // a call that fails must have charged none
 		if slot := &slots[i]; slot.after {
-			if err := slot.policy.Prepare(s.limits, slot.charge); err != nil {
+			if err := slot.policy.Prepare(s.cfg.Limits, slot.charge); err != nil {
 				return false, err
 			}
 		}
@@ -35,8 +35,8 @@ func (s *Service) spendChecks(set *policy.Set, slots []checkSlot) (covered bool,
 		if !slot.after {
 			continue
 		}
-		uncovered := slot.policy.IsBalance() && s.limits.Peek(slot.charge).Reason == limiter.ReasonBalance
-		if slot.verdict = s.limits.Spend(slot.charge); uncovered && slot.verdict.Outcome == limiter.Admitted {
+		uncovered := slot.policy.IsBalance() && s.cfg.Limits.Peek(slot.charge).Reason == limiter.ReasonBalance
+		if slot.verdict = s.cfg.Limits.Spend(slot.charge); uncovered && slot.verdict.Outcome == limiter.Admitted {
 			slot.verdict.Outcome, slot.verdict.Reason = limiter.Refused, limiter.ReasonBalance // a missing balance shows no debt
 		}
 		set.Count(slot.policy, &slot.charge.Bucket, &slot.verdict, slot.verdict.Outcome)
@@ -107,9 +107,9 @@ func (s *Service) chargeLate(statuses []DescriptorStatus, whole limiter.Outcome)
 		case whole == limiter.Admitted && !refused, whole != limiter.Admitted && !late && st.policy.Charge != policy.ChargeAfter:
 			continue
 		}
-		st.Verdict = s.limits.Spend(st.charge(st.cost))
+		st.Verdict = s.cfg.Limits.Spend(st.charge(st.cost))
 		if refused && !policy.Never(st.Rule, st.cost) && policy.Postponed(&st.Verdict) == "" {
-			st.Verdict = s.limits.Peek(st.charge(st.cost)) // for the time when the same hits pass
+			st.Verdict = s.cfg.Limits.Peek(st.charge(st.cost)) // for the time when the same hits pass
 		}
 		if refused {
 			st.Verdict.Outcome = limiter.Refused

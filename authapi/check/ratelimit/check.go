@@ -94,7 +94,7 @@ func (s *Service) decideBody(c *edge.Call, batch bool) error {
 		return web.Invalid("checks", "must be independent and repeatable in a gathered batch")
 	}
 	if chargesAfter(list) {
-		return s.cfg.Idempotency.Do(c, s.cluster, body, func() error { return s.answerChecks(c, buf, list, single) })
+		return s.cfg.Idempotency.Do(c, s.cfg.Cluster, body, func() error { return s.answerChecks(c, buf, list, single) })
 	}
 	return s.answerChecks(c, buf, list, single)
 }
@@ -126,9 +126,9 @@ func (s *Service) answerChecks(c *edge.Call, buf *checkBuffers, list []check, si
 	slots := buf.slots[:len(list)]
 	set := c.Settings
 	allowed, err := s.decideChecks(c, set, buf, list, slots, single)
-	for err == nil && s.edge.Live() != set { // as policy.Decision.Take
-		buf.giveBack(s.limits, allowed)
-		set = s.edge.Live()
+	for err == nil && s.cfg.Edge.Live() != set { // as policy.Decision.Take
+		buf.giveBack(s.cfg.Limits, allowed)
+		set = s.cfg.Edge.Live()
 		allowed, err = s.decideChecks(c, set, buf, list, slots, single)
 	}
 	if err != nil {
@@ -136,15 +136,15 @@ func (s *Service) answerChecks(c *edge.Call, buf *checkBuffers, list []check, si
 	}
 	covered, err := s.spendChecks(set, slots)
 	if err != nil {
-		buf.giveBack(s.limits, allowed)
+		buf.giveBack(s.cfg.Limits, allowed)
 		return err
 	}
-	buf.bill(s.limits, c.Undelivered(), allowed)
+	buf.bill(s.cfg.Limits, c.Undelivered(), allowed)
 	s.rememberChecks(c, list, slots)
 	recordChecks(c.Entry(), slots, buf.reader.atomic && !allowed)
 	now, out := c.Now, buf.out[:0]
 	if !allowed {
-		now = s.clock() // the checks may have waited
+		now = s.cfg.Clock() // the checks may have waited
 	}
 	switch {
 	case single:
@@ -224,7 +224,7 @@ func (s *Service) resolve(c *edge.Call, set *policy.Set, buf *checkBuffers, ch *
 		if own := c.Principal.Owner; own != "" && own != string(ch.owner) {
 			return web.NewProblem(http.StatusForbidden, "forbidden", "a key with an owner can name only that owner in a check")
 		}
-		account, err := s.accounts.of(s.state, of.ID, ch.owner)
+		account, err := s.accounts.of(s.cfg.State, of.ID, ch.owner)
 		if err != nil {
 			return err
 		}
@@ -236,7 +236,7 @@ func (s *Service) resolve(c *edge.Call, set *policy.Set, buf *checkBuffers, ch *
 		return web.Invalid(checkPath(at, fieldCost.name()), "must not exceed the most that the limit can admit at once, which is "+strconv.FormatInt(most, 10))
 	}
 	buf.subject = policy.AppendCheck(buf.subject[:0], of.ID, ch.key)
-	slot.charge = policy.NewCharge(s.limits, slot.policy.Space, slot.rule, buf.subject, of, max(slot.cost, 1))
+	slot.charge = policy.NewCharge(s.cfg.Limits, slot.policy.Space, slot.rule, buf.subject, of, max(slot.cost, 1))
 	return nil
 }
 
@@ -436,11 +436,11 @@ func (s *Service) decideEach(set *policy.Set, buf *checkBuffers, slots []checkSl
 			continue
 		}
 		if slot.cost == 0 {
-			slot.peek(s.limits)
+			slot.peek(s.cfg.Limits)
 			continue
 		}
 		at := buf.charge(i, slot)
-		outcome, wait := s.limits.TryTake(buf.charges[at:at+1], buf.verdicts[at:at+1])
+		outcome, wait := s.cfg.Limits.TryTake(buf.charges[at:at+1], buf.verdicts[at:at+1])
 		switch {
 		case !wait:
 			buf.verdicts[at].Outcome = outcome
@@ -470,7 +470,7 @@ func (s *Service) decideEach(set *policy.Set, buf *checkBuffers, slots []checkSl
 	if outcome == limiter.Undecided {
 		for at := range buf.n {
 			if buf.verdicts[at].Outcome == limiter.Admitted {
-				s.limits.Refund(buf.charges[at : at+1])
+				s.cfg.Limits.Refund(buf.charges[at : at+1])
 			}
 		}
 		return false, undecided(slots)
@@ -485,7 +485,7 @@ func (s *Service) decideTogether(set *policy.Set, buf *checkBuffers, slots []che
 	whole := limiter.Admitted
 	for i := range slots {
 		if slot := &slots[i]; slot.cost == 0 {
-			slot.peek(s.limits)
+			slot.peek(s.cfg.Limits)
 			whole = max(whole, slot.verdict.Outcome)
 		} else {
 			buf.charge(i, slot)
@@ -493,7 +493,7 @@ func (s *Service) decideTogether(set *policy.Set, buf *checkBuffers, slots []che
 	}
 	charges, verdicts := buf.charges[:buf.n], buf.verdicts[:buf.n]
 	if whole == limiter.Admitted && buf.n > 0 {
-		whole = s.limits.Take(charges, verdicts)
+		whole = s.cfg.Limits.Take(charges, verdicts)
 		for at := range charges {
 			slot := &slots[buf.places[at]]
 			slot.verdict = verdicts[at]
@@ -502,7 +502,7 @@ func (s *Service) decideTogether(set *policy.Set, buf *checkBuffers, slots []che
 	} else {
 		for at := range charges {
 			slot := &slots[buf.places[at]]
-			slot.verdict = s.limits.Peek(charges[at])
+			slot.verdict = s.cfg.Limits.Peek(charges[at])
 			whole = max(whole, slot.verdict.Outcome)
 		}
 	}

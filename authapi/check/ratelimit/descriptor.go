@@ -63,15 +63,15 @@ func (s *Service) LimitDescriptors(domain string, list []Descriptor) (statuses [
 
 // LimitDescriptorsContext is LimitDescriptors for a caller that can leave. If ctx ends while the call waits, nothing is spent.
 func (s *Service) LimitDescriptorsContext(ctx context.Context, domain string, list []Descriptor) (statuses []DescriptorStatus, over bool, err error) {
-	began := s.clock()
+	began := s.cfg.Clock()
 	defer func() { s.recordDescriptors(began, statuses, over, err) }()
 	if err := checkDescriptors(domain, list); err != nil {
 		return nil, false, err
 	}
-	if err := s.edge.AwaitStart(); err != nil {
+	if err := s.cfg.Edge.AwaitStart(); err != nil {
 		return nil, false, err
 	}
-	err = s.edge.Retry(began, ctx.Done(), func() (err error) {
+	err = s.cfg.Edge.Retry(began, ctx.Done(), func() (err error) {
 		statuses, over, err = s.decideDescriptors(domain, list)
 		return err
 	})
@@ -81,7 +81,7 @@ func (s *Service) LimitDescriptorsContext(ctx context.Context, domain string, li
 // decideDescriptors is one attempt of LimitDescriptors.
 func (s *Service) decideDescriptors(domain string, list []Descriptor) (statuses []DescriptorStatus, over bool, err error) {
 	for {
-		statuses, outcome, moved := s.limitDescriptors(s.edge.Live(), domain, list)
+		statuses, outcome, moved := s.limitDescriptors(s.cfg.Edge.Live(), domain, list)
 		switch {
 		case moved:
 		case outcome == limiter.Undecided:
@@ -116,14 +116,14 @@ func (s *Service) limitDescriptors(set *policy.Set, domain string, list []Descri
 		}
 		st.Policy, st.Rule, st.Shadow, st.cost = st.policy.Name, st.policy.Rule, st.policy.Shadow, d.Cost
 		subject = policy.AppendDescriptor(subject[:0], domain, d.Entries)
-		st.unit = policy.NewCharge(s.limits, st.policy.Space, st.Rule, subject, policy.Tenant{}, 1)
+		st.unit = policy.NewCharge(s.cfg.Limits, st.policy.Space, st.Rule, subject, policy.Tenant{}, 1)
 	}
 	outcome, moved = s.takeDescriptors(set, statuses)
 	if moved || outcome == limiter.Undecided {
 		return statuses, outcome, moved
 	}
 	s.chargeLate(statuses, outcome)
-	now := s.clock()
+	now := s.cfg.Clock()
 	for i := range statuses {
 		st := &statuses[i]
 		if st.Policy == "" {
@@ -154,7 +154,7 @@ func (s *Service) takeDescriptors(set *policy.Set, statuses []DescriptorStatus) 
 		switch st := &statuses[i]; {
 		case st.Policy == "" || st.Shadow:
 		case st.cost == 0:
-			st.Verdict = s.limits.Peek(st.charge(1))
+			st.Verdict = s.cfg.Limits.Peek(st.charge(1))
 			whole = max(whole, st.Verdict.Outcome)
 		default:
 			charges, of = append(charges, st.charge(st.cost)), append(of, st)
@@ -162,9 +162,9 @@ func (s *Service) takeDescriptors(set *policy.Set, statuses []DescriptorStatus) 
 	}
 	if whole == limiter.Admitted && len(charges) > 0 {
 		verdicts := make([]limiter.Verdict, len(charges))
-		whole = s.limits.Take(charges, verdicts)
-		if whole == limiter.Admitted && s.edge.Live() != set { // as for requests: see policy.Decision.Take
-			s.limits.Refund(charges)
+		whole = s.cfg.Limits.Take(charges, verdicts)
+		if whole == limiter.Admitted && s.cfg.Edge.Live() != set { // as for requests: see policy.Decision.Take
+			s.cfg.Limits.Refund(charges)
 			return whole, true
 		}
 		for i, st := range of {
@@ -173,7 +173,7 @@ func (s *Service) takeDescriptors(set *policy.Set, statuses []DescriptorStatus) 
 		}
 	} else {
 		for i, st := range of {
-			st.Verdict = s.limits.Peek(charges[i])
+			st.Verdict = s.cfg.Limits.Peek(charges[i])
 			whole = max(whole, st.Verdict.Outcome)
 		}
 	}
@@ -188,10 +188,10 @@ func (s *Service) takeDescriptors(set *policy.Set, statuses []DescriptorStatus) 
 // takeShadowDescriptor spends from a shadow policy if the request passes; otherwise it only looks.
 func (s *Service) takeShadowDescriptor(set *policy.Set, st *DescriptorStatus, passes bool) {
 	if !passes || st.cost == 0 {
-		st.Verdict = s.limits.Peek(st.charge(max(st.cost, 1)))
+		st.Verdict = s.cfg.Limits.Peek(st.charge(max(st.cost, 1)))
 		return
 	}
-	st.Verdict = s.shadows.Take(set, st.policy, st.charge(st.cost))
+	st.Verdict = s.cfg.Shadows.Take(set, st.policy, st.charge(st.cost))
 }
 
 func (d *DescriptorStatus) charge(cost int64) limiter.Charge {
@@ -268,7 +268,7 @@ func (s *Service) DescriptorHeaders(statuses []DescriptorStatus) []web.HeaderPai
 	if tightest < 0 {
 		return nil
 	}
-	now := s.clock().Unix()
+	now := s.cfg.Clock().Unix()
 	first := shown[tightest]
 	var policies, limits []byte
 	for i, st := range shown {

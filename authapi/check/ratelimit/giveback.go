@@ -48,10 +48,10 @@ func (s *Service) giveBack(c *edge.Call, all bool) error {
 		return web.Invalid(quotaField(&list[0]), "names a quota or a balance, and only a rate can be given back; "+
 			"an operator can reset a quota with `sluice limits reset`, and a balance takes a grant")
 	}
-	if s.state.Level() < state.Level16 {
+	if s.cfg.State.Level() < state.Level16 {
 		return errGiveBackTooEarly
 	}
-	l := policy.LimiterOf(s.limits)
+	l := policy.LimiterOf(s.cfg.Limits)
 	if l == nil {
 		return state.ErrUnavailable
 	}
@@ -64,8 +64,8 @@ func (s *Service) giveBack(c *edge.Call, all bool) error {
 		returned = l.GiveBack(slot.charge)
 	}
 	slot.cost, slot.charge.Cost = 0, 1
-	slot.peek(s.limits)
-	out := slot.append(buf.out[:0], s.clock())
+	slot.peek(s.cfg.Limits)
+	out := slot.append(buf.out[:0], s.cfg.Clock())
 	buf.out = append(strconv.AppendInt(append(out[:len(out)-1], `,"returned":`...), returned, 10), '}')
 	c.WriteBody(http.StatusOK, buf.out)
 	return nil

@@ -170,11 +170,11 @@ func zeros[T any](s []T, n int) []T {
 //
 // Errors: ErrGubernator and state.ErrUnavailable. After an error nothing is spent.
 func (s *Service) GetRateLimits(ctx context.Context, organization string, req *gubernatorpb.GetRateLimitsReq) (resp *gubernatorpb.GetRateLimitsResp, err error) {
-	began := s.clock()
+	began := s.cfg.Clock()
 	defer func() { s.recordGubernatorCall(began, organization, req, resp, err) }()
 	var of policy.Tenant
 	if organization != "" {
-		if of, err = policy.ReadTenant(s.limits, s.state, organization); err != nil {
+		if of, err = policy.ReadTenant(s.cfg.Limits, s.cfg.State, organization); err != nil {
 			return nil, fmt.Errorf("%w: %w", state.ErrUnavailable, err)
 		}
 	}
@@ -189,8 +189,8 @@ func (s *Service) getRateLimits(ctx context.Context, c *edge.Call, of policy.Ten
 	}
 	var began time.Time
 	if c == nil {
-		began = s.clock()
-		if err := s.edge.AwaitStart(); err != nil {
+		began = s.cfg.Clock()
+		if err := s.cfg.Edge.AwaitStart(); err != nil {
 			return nil, err
 		}
 	} else if err := c.AwaitStart(); err != nil {
@@ -211,7 +211,7 @@ func (s *Service) getRateLimits(ctx context.Context, c *edge.Call, of policy.Ten
 			continue
 		}
 		b.subject = appendGubernator(b.subject[:0], of.ID, r.GetName(), r.GetUniqueKey())
-		l.charge = policy.NewCharge(s.limits, policy.NameGubernator, rule, b.subject, of, max(r.GetHits(), 1))
+		l.charge = policy.NewCharge(s.cfg.Limits, policy.NameGubernator, rule, b.subject, of, max(r.GetHits(), 1))
 		if has(r, gubernatorpb.Behavior_RESET_REMAINING) {
 			resets = append(resets, l)
 		}
@@ -222,7 +222,7 @@ func (s *Service) getRateLimits(ctx context.Context, c *edge.Call, of policy.Ten
 	if c != nil {
 		err = c.Retry(take)
 	} else {
-		err = s.edge.Retry(began, ctx.Done(), take)
+		err = s.cfg.Edge.Retry(began, ctx.Done(), take)
 	}
 	if err != nil {
 		return nil, err
@@ -232,7 +232,7 @@ func (s *Service) getRateLimits(ctx context.Context, c *edge.Call, of policy.Ten
 		recordRateLimits(c.Entry(), req, out)
 	}
 	if len(resets) > 0 {
-		s.resetRateLimits(ctx, cmp.Or(replica.TenantOf(s.state, of.ID), noOrganization), resets)
+		s.resetRateLimits(ctx, cmp.Or(replica.TenantOf(s.cfg.State, of.ID), noOrganization), resets)
 	}
 	return out, nil
 }
@@ -257,10 +257,10 @@ func (s *Service) takeRateLimits(b *rateLimitBatch) error {
 		}
 		charges[i] = l.charge
 		if l.req.GetHits() == 0 {
-			verdicts[i] = s.limits.Peek(charges[i])
+			verdicts[i] = s.cfg.Limits.Peek(charges[i])
 			continue
 		}
-		outcome, wait := s.limits.TryTake(charges[i:i+1], verdicts[i:i+1])
+		outcome, wait := s.cfg.Limits.TryTake(charges[i:i+1], verdicts[i:i+1])
 		if wait {
 			pending = append(pending, i)
 		} else {
@@ -270,7 +270,7 @@ func (s *Service) takeRateLimits(b *rateLimitBatch) error {
 	if len(pending) > 0 {
 		s.takeWaiting(charges, verdicts, pending)
 	}
-	set := s.edge.Live()
+	set := s.cfg.Edge.Live()
 	undecided := false
 	for i := range list {
 		if charges[i].Cost == 0 {
@@ -284,7 +284,7 @@ func (s *Service) takeRateLimits(b *rateLimitBatch) error {
 	if undecided {
 		for i := range list {
 			if charges[i].Cost > 0 && list[i].req.GetHits() > 0 && verdicts[i].Outcome == limiter.Admitted {
-				s.limits.Refund(charges[i : i+1])
+				s.cfg.Limits.Refund(charges[i : i+1])
 			}
 		}
 		return waiting.Undecided(verdicts)
@@ -298,7 +298,7 @@ func (s *Service) takeRateLimits(b *rateLimitBatch) error {
 	if len(drains) > 0 { // the closure is allocated
 		concurrently(charges, drains, func(i int) { s.drain(charges[i], &verdicts[i]) })
 	}
-	now := s.clock()
+	now := s.cfg.Clock()
 	for i := range list {
 		l, v := &list[i], &verdicts[i]
 		if charges[i].Cost == 0 {
@@ -321,7 +321,7 @@ func (s *Service) drain(charge limiter.Charge, v *limiter.Verdict) {
 			return
 		}
 		charge.Cost = v.Remaining
-		outcome := s.limits.Take([]limiter.Charge{charge}, last[:])
+		outcome := s.cfg.Limits.Take([]limiter.Charge{charge}, last[:])
 		v.Remaining = last[0].Remaining
 		if outcome != limiter.Refused {
 			return
@@ -332,7 +332,7 @@ func (s *Service) drain(charge limiter.Charge, v *limiter.Verdict) {
 // resetRateLimits sets buckets back to zero, with one log entry per 64 buckets. The cluster remembers a limited number of
 // resets, which customers share.
 func (s *Service) resetRateLimits(ctx context.Context, customer string, list []*rateLimit) {
-	now := s.clock()
+	now := s.cfg.Clock()
 	var targets []state.ResetTarget
 	var of []*rateLimit
 	flush := func() {
@@ -397,7 +397,7 @@ func (l *rateLimit) resetFailed(err error) {
 func (s *Service) resetBuckets(ctx context.Context, customer string, now time.Time, targets []state.ResetTarget) (errs []error) {
 	errs = make([]error, len(targets))
 	cmd := state.ResetBucket{At: now.UnixMilli(), Buckets: targets, Owner: customer}
-	res, err := s.cluster.Propose(ctx, cmd)
+	res, err := s.cfg.Cluster.Propose(ctx, cmd)
 	switch {
 	case replica.RefusedWith(err, state.CodeTooManyResets), err == nil && res.Outcome == state.OutcomeNoRoom:
 		err = errTooManyResets

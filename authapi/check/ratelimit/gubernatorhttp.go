@@ -17,7 +17,7 @@ const maxGubernatorBody = 1 << 20
 // NewGubernatorServer returns the server of Gubernator's API for callers without a key. It is separate so that the public
 // listener needs no exception from authentication.
 func (s *Service) NewGubernatorServer() *fasthttp.Server {
-	return s.edge.NewOpenServer(s.gubernatorCall, maxGubernatorBody, "the body is longer than 1 MiB")
+	return s.cfg.Edge.NewOpenServer(s.gubernatorCall, maxGubernatorBody, "the body is longer than 1 MiB")
 }
 
 func (s *Service) gubernatorCall(c *edge.Call) error {

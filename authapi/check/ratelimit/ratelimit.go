@@ -55,13 +55,7 @@ type Config struct {
 
 // Service decides limits for keys that callers choose. It is safe for concurrent use.
 type Service struct {
-	cfg     Config
-	state   replica.State
-	cluster *replica.Client
-	limits  policy.Limits
-	shadows *policy.Shadows
-	edge    *edge.Edge
-	clock   replica.Clock
+	cfg Config
 
 	resets    resetBudget
 	unmatched unmatched
@@ -72,8 +66,7 @@ type Service struct {
 // New returns the Service for cfg. It starts no goroutines.
 func New(cfg Config) *Service {
 	return &Service{
-		cfg: cfg, state: cfg.State, cluster: cfg.Cluster, limits: cfg.Limits,
-		shadows: cfg.Shadows, edge: cfg.Edge, clock: cfg.Clock,
+		cfg:    cfg,
 		resets: resetBudget{share: queue.NewFairShare(resetsAll, resetsEach)},
 	}
 }

@@ -24,7 +24,7 @@ var (
 
 // recordDescriptors gives the record the status that Envoy answers.
 func (s *Service) recordDescriptors(began time.Time, statuses []DescriptorStatus, over bool, err error) {
-	s.edge.RecordCall(shouldRateLimitPath, began, func(entry *requestlog.Entry) {
+	s.cfg.Edge.RecordCall(shouldRateLimitPath, began, func(entry *requestlog.Entry) {
 		recordOutcome(entry, err)
 		if over {
 			entry.Status, entry.Code = http.StatusTooManyRequests, "rate_limit_exceeded"
@@ -47,7 +47,7 @@ func (s *Service) recordDescriptors(began time.Time, statuses []DescriptorStatus
 func (s *Service) recordGubernatorCall(
 	began time.Time, organization string, req *gubernatorpb.GetRateLimitsReq, resp *gubernatorpb.GetRateLimitsResp, err error,
 ) {
-	s.edge.RecordCall(getRateLimitsPath, began, func(entry *requestlog.Entry) {
+	s.cfg.Edge.RecordCall(getRateLimitsPath, began, func(entry *requestlog.Entry) {
 		recordOutcome(entry, err)
 		entry.OrganizationID = organization
 		recordRateLimits(entry, req, resp)

@@ -18,7 +18,7 @@ func (s *Service) noteOf(c *edge.Call, name string, charge *limiter.Charge) (n r
 	if c != nil {
 		n = c.RefusalNote()
 	} else {
-		n.At, n.Principal = s.clock().UnixMilli(), *credential.Anonymous
+		n.At, n.Principal = s.cfg.Clock().UnixMilli(), *credential.Anonymous
 	}
 	n.Policy, n.Bucket, n.Quota, n.Cost = name, charge.Bucket, charge.Quota, charge.Cost
 	return n
@@ -27,7 +27,7 @@ func (s *Service) noteOf(c *edge.Call, name string, charge *limiter.Charge) (n r
 func (s *Service) rememberChecks(c *edge.Call, list []check, slots []checkSlot) {
 	for i := range slots {
 		if slot := &slots[i]; slot.verdict.Outcome == limiter.Refused && !slot.after {
-			m, n := s.edge.Refusals(), s.noteOf(c, slot.policy.Name, &slot.charge)
+			m, n := s.cfg.Edge.Refusals(), s.noteOf(c, slot.policy.Name, &slot.charge)
 			n.Detail = slot.detail()
 			m.AddCheck(&n, refusedKeys{m.KeyOfBytes(list[i].key)})
 		}
@@ -37,7 +37,7 @@ func (s *Service) rememberChecks(c *edge.Call, list []check, slots []checkSlot) 
 func (s *Service) rememberRateLimits(c *edge.Call, list []rateLimit) {
 	for i := range list {
 		if l := &list[i]; l.resp.GetStatus() == gubernatorpb.Status_OVER_LIMIT {
-			m, n := s.edge.Refusals(), s.noteOf(c, policy.NameGubernator, &l.charge)
+			m, n := s.cfg.Edge.Refusals(), s.noteOf(c, policy.NameGubernator, &l.charge)
 			m.AddCheck(&n, refusedKeys{m.KeyOf(l.req.GetUniqueKey())})
 		}
 	}
@@ -47,7 +47,7 @@ func (s *Service) rememberRateLimits(c *edge.Call, list []rateLimit) {
 func (s *Service) rememberDescriptors(domain string, list []Descriptor, statuses []DescriptorStatus) {
 	for i := range statuses {
 		if st, entries := &statuses[i], list[i].Entries; st.Over() {
-			m, n := s.edge.Refusals(), s.noteOf(nil, st.Policy, &st.unit)
+			m, n := s.cfg.Edge.Refusals(), s.noteOf(nil, st.Policy, &st.unit)
 			n.Method, n.Pattern, n.Detail = "domain", domain, policy.Trouble(&st.Verdict)
 			n.Cost = st.cost
 			var keys refusedKeys

@@ -11,7 +11,7 @@ import (
 // not add up. It allocates.
 func (s *Service) takeWaiting(charges []limiter.Charge, verdicts []limiter.Verdict, waiting []int) {
 	concurrently(charges, waiting, func(at int) {
-		verdicts[at].Outcome = s.limits.Take(charges[at:at+1], verdicts[at:at+1])
+		verdicts[at].Outcome = s.cfg.Limits.Take(charges[at:at+1], verdicts[at:at+1])
 	})
 	replica.BestFirst(waiting,
 		func(i, j int) bool {

@@ -45,9 +45,7 @@ type Config struct {
 
 // Acceptor admits connections and finds out which client is behind each request. It is safe for concurrent use.
 type Acceptor struct {
-	cfg   Config
-	clock func() time.Time
-	log   *slog.Logger
+	cfg Config
 
 	admission *admission
 	nat64     []netip.Prefix // see Untranslated
@@ -62,7 +60,7 @@ type Acceptor struct {
 // New returns the Acceptor for cfg. It starts no goroutines.
 func New(cfg Config) *Acceptor {
 	ac := &Acceptor{
-		cfg: cfg, clock: cfg.Clock, log: cfg.Logger,
+		cfg:   cfg,
 		nat64: nat64Prefixes(cfg.HTTP.NAT64),
 	}
 	ac.admission = newAdmission(ac)

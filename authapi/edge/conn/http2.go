@@ -30,7 +30,7 @@ func (ac *Acceptor) WatchTLS(config *tls.Config) *tls.Config {
 // noteHTTP2 logs the first client that speaks only HTTP/2. Such a client cannot read a response that explains the failure.
 func (ac *Acceptor) noteHTTP2(from net.Addr) {
 	ac.http2.Do(func() {
-		ac.log.Warn("a client speaks HTTP/2, which needs HTTPS and http.http2 = true; send gRPC through nginx or Caddy: docs/protect/proxies.md",
+		ac.cfg.Logger.Warn("a client speaks HTTP/2, which needs HTTPS and http.http2 = true; send gRPC through nginx or Caddy: docs/protect/proxies.md",
 			"address", peerAddr(from).String())
 	})
 }
@@ -38,7 +38,7 @@ func (ac *Acceptor) noteHTTP2(from net.Addr) {
 // NoteGRPC logs the first call of native gRPC. It needs trailers, and HTTP/2 to the upstream.
 func (ac *Acceptor) NoteGRPC(from net.Addr) {
 	ac.grpc.Do(func() {
-		ac.log.Warn("a client speaks gRPC, which the gateway cannot pass on; send gRPC through nginx or Caddy: docs/protect/proxies.md",
+		ac.cfg.Logger.Warn("a client speaks gRPC, which the gateway cannot pass on; send gRPC through nginx or Caddy: docs/protect/proxies.md",
 			"address", peerAddr(from).String())
 	})
 }

@@ -433,7 +433,7 @@ func (l *admittedListener) Accept() (net.Conn, error) {
 		if !errors.Is(err, syscall.EMFILE) && !errors.Is(err, syscall.ENFILE) && !errors.Is(err, syscall.ECONNABORTED) && !errors.Is(err, syscall.ENOBUFS) {
 			return nil, err
 		}
-		l.ad.acceptor.log.Warn("cannot accept a connection now", "error", err)
+		l.ad.acceptor.cfg.Logger.Warn("cannot accept a connection now", "error", err)
 		select {
 		case <-time.After(acceptPause):
 		case <-l.done:

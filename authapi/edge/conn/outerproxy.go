@@ -84,7 +84,7 @@ func (ac *Acceptor) noteOuter(proxy netip.Addr, before []byte) {
 	if !ok || ofOffice {
 		return
 	}
-	name := ac.outer[hashAddr(proxy)%outerSlots].add(proxy, hashAddr(client), outerClients, ac.clock())
+	name := ac.outer[hashAddr(proxy)%outerSlots].add(proxy, hashAddr(client), outerClients, ac.cfg.Clock())
 	if name != "" {
 		ac.cfg.Warnings.Report(warning.OuterProxy, name, func() []any { return []any{"address", name, "setting", "trusted_proxies"} })
 	}

@@ -52,15 +52,7 @@ type Config struct {
 
 // Rotation keeps this node's keys for secrets at rest in step with the cluster. It is safe for concurrent use.
 type Rotation struct {
-	log        *slog.Logger
-	sealer     *secret.Sealer
-	data       *datadir.Dir
-	replica    *consensus.Replica
-	membership *membership.Membership
-	operator   func() *operator.Service
-	ctx        context.Context
-
-	previousCluster bool
+	cfg Config
 
 	secretsAmiss atomic.Bool // the key for secrets at rest that is in use is not held here
 	secretsKeys  sync.Mutex  // held while the keys for secrets at rest are exchanged or rotated
@@ -71,20 +63,17 @@ type Rotation struct {
 
 // New returns the rotation of the keys that c.Sealer holds.
 func New(c Config) *Rotation {
-	return &Rotation{
-		log: c.Log, sealer: c.Sealer, data: c.Data, replica: c.Replica, membership: c.Membership, operator: c.Operator, ctx: c.Context,
-		previousCluster: c.PreviousCluster,
-	}
+	return &Rotation{cfg: c}
 }
 
 // Sealing returns this node's keys for its hello. On the leader it includes the progress of re-encryption.
 func (ks *Rotation) Sealing() *peer.Sealing {
-	ring := ks.sealer.Ring()
-	out := &peer.Sealing{Keys: ring.Fingerprints(), InUse: ring.InUse().Fingerprint(), PreviousCluster: ks.previousCluster}
-	if k := ks.replica.Running(); k == nil || !k.Leads() {
+	ring := ks.cfg.Sealer.Ring()
+	out := &peer.Sealing{Keys: ring.Fingerprints(), InUse: ring.InUse().Fingerprint(), PreviousCluster: ks.cfg.PreviousCluster}
+	if k := ks.cfg.Replica.Running(); k == nil || !k.Leads() {
 		return out
 	}
-	if r, ok := ks.operator().Resealing(); ok {
+	if r, ok := ks.cfg.Operator().Resealing(); ok {
 		out.Known, out.Records, out.Checked, out.Resealed, out.Unopenable, out.Done = true, r.Records, r.Checked, r.Resealed, r.Unopenable, r.Done
 		out.CheckedAt = r.CheckedAt.UnixMilli()
 	}
@@ -108,11 +97,11 @@ func (ks *Rotation) Reload(next config.Config) (undo func(), err error) {
 	if err := ks.mayDropKeys(keys); err != nil {
 		return nil, err
 	}
-	undo, err = ks.sealer.Replace(keys)
+	undo, err = ks.cfg.Sealer.Replace(keys)
 	if err != nil {
 		return nil, err
 	}
-	if err := ks.operator().CheckSecrets(); err != nil {
+	if err := ks.cfg.Operator().CheckSecrets(); err != nil {
 		undo()
 		return nil, fmt.Errorf("%w: something is still sealed under a key that is not among them (`sluice secret status`)", err)
 	}
@@ -122,11 +111,11 @@ func (ks *Rotation) Reload(next config.Config) (undo func(), err error) {
 
 // mayDropKeys returns an error if keys lacks a current key that may still be needed.
 func (ks *Rotation) mayDropKeys(keys [][]byte) error {
-	dropped, err := ks.sealer.Ring().NotAmong(keys)
+	dropped, err := ks.cfg.Sealer.Ring().NotAmong(keys)
 	if err != nil || dropped == "" {
 		return err
 	}
-	s := ks.Status(ks.ctx)
+	s := ks.Status(ks.cfg.Context)
 	if p := s.Progress; p == nil || !p.Done || p.Key != s.Key {
 		return fmt.Errorf("key %s may still be needed: the leader has not found yet that everything is sealed under %s (`sluice secret status`)", dropped, s.Key)
 	}
@@ -135,13 +124,13 @@ func (ks *Rotation) mayDropKeys(keys [][]byte) error {
 
 // Adopt switches to the key that the replicated state selects.
 func (ks *Rotation) Adopt() {
-	before := ks.sealer.Ring().InUse()
-	err := ks.operator().UseSecretsKey()
+	before := ks.cfg.Sealer.Ring().InUse()
+	err := ks.cfg.Operator().UseSecretsKey()
 	if ks.secretsAmiss.Swap(err != nil) != (err != nil) && err != nil {
-		ks.log.Error("secrets are sealed under a key that this node does not hold", "component", "secrets", "error", err)
+		ks.cfg.Log.Error("secrets are sealed under a key that this node does not hold", "component", "secrets", "error", err)
 	}
-	if now := ks.sealer.Ring().InUse(); now.Name() != before.Name() {
-		ks.log.Info("secrets are sealed under another key from now on", "component", "secrets", "key", now.Name(), "before", before.Name())
+	if now := ks.cfg.Sealer.Ring().InUse(); now.Name() != before.Name() {
+		ks.cfg.Log.Info("secrets are sealed under another key from now on", "component", "secrets", "key", now.Name(), "before", before.Name())
 	}
 	if err == nil {
 		ks.record(false)
@@ -154,27 +143,27 @@ func (ks *Rotation) Confirm() { ks.record(true) }
 func (ks *Rotation) record(confirmed bool) {
 	ks.recording.Lock()
 	defer ks.recording.Unlock()
-	name := ks.sealer.Ring().InUse().Name()
+	name := ks.cfg.Sealer.Ring().InUse().Name()
 	if name == ks.recorded || (ks.recorded == "" && !confirmed) {
 		return
 	}
 	ks.recorded = name
-	if err := ks.data.SetSecretsKey(name); err != nil {
-		ks.log.Warn("the name of the key for secrets at rest is not recorded", "component", "secrets", "error", err)
+	if err := ks.cfg.Data.SetSecretsKey(name); err != nil {
+		ks.cfg.Log.Warn("the name of the key for secrets at rest is not recorded", "component", "secrets", "error", err)
 	}
 }
 
 // Status asks all members which keys they hold.
 func (ks *Rotation) Status(ctx context.Context) adminapi.SecretsStatus {
-	members := ks.membership.Members()
-	return ks.StatusOf(members, ks.membership.AskMembers(ctx, members))
+	members := ks.cfg.Membership.Members()
+	return ks.StatusOf(members, ks.cfg.Membership.AskMembers(ctx, members))
 }
 
 // StatusOf builds the status from the members' hellos, which are in the order of members.
 func (ks *Rotation) StatusOf(members []datadir.Member, hellos []membership.MemberHello) adminapi.SecretsStatus {
-	ring := ks.sealer.Ring()
+	ring := ks.cfg.Sealer.Ring()
 	s := adminapi.SecretsStatus{Key: ring.InUse().Name(), Configured: ring.Configured().Name(), Nodes: []adminapi.SecretsNode{}, Unused: []string{}, Problems: []string{}}
-	leader := ks.replica.LeaderID()
+	leader := ks.cfg.Replica.LeaderID()
 	for i, m := range members {
 		node := adminapi.SecretsNode{ID: m.ID, Keys: []string{}}
 		if h := hellos[i]; h.Err == nil {
@@ -220,18 +209,18 @@ func (ks *Rotation) StatusOf(members []datadir.Member, hellos []membership.Membe
 func (ks *Rotation) Rotate(ctx context.Context, by operator.Operator, force bool) (adminapi.RotatedSecrets, error) {
 	ks.secretsKeys.Lock()
 	defer ks.secretsKeys.Unlock()
-	if err := ks.replica.UpToDate(ctx); err != nil {
+	if err := ks.cfg.Replica.UpToDate(ctx); err != nil {
 		return adminapi.RotatedSecrets{}, err
 	}
 	ks.Adopt()
-	ring := ks.sealer.Ring()
+	ring := ks.cfg.Sealer.Ring()
 	configured, inUse := ring.Configured(), ring.InUse()
 	if configured.Name() == inUse.Name() {
 		return adminapi.RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict",
 			"secrets are sealed under this node's first key already; put a new one into secrets.key_file and the present one into secrets.previous_key_file on every node, and reload them")
 	}
-	members := ks.membership.Members()
-	for i, h := range ks.membership.AskMembers(ctx, members) {
+	members := ks.cfg.Membership.Members()
+	for i, h := range ks.cfg.Membership.AskMembers(ctx, members) {
 		id := members[i].ID
 		switch {
 		case h.Err != nil && !force:
@@ -244,10 +233,10 @@ func (ks *Rotation) Rotate(ctx context.Context, by operator.Operator, force bool
 			return adminapi.RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("%s does not hold the key %s yet", id, configured.Name()))
 		}
 	}
-	if err := ks.operator().RotateSecretsKey(ctx, by, configured.Name(), configured.Seal); err != nil {
+	if err := ks.cfg.Operator().RotateSecretsKey(ctx, by, configured.Name(), configured.Seal); err != nil {
 		return adminapi.RotatedSecrets{}, err
 	}
-	ks.log.Info("key for secrets at rest rotated", "component", "secrets", "key", configured.Name(), "before", inUse.Name())
+	ks.cfg.Log.Info("key for secrets at rest rotated", "component", "secrets", "key", configured.Name(), "before", inUse.Name())
 	return adminapi.RotatedSecrets{Key: configured.Name(), Previous: inUse.Name()}, nil
 }
 

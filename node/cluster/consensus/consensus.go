@@ -92,16 +92,8 @@ type Config struct {
 // Replica is this node's part in the replicated log. It exists before Raft runs, so that callers get an answer while the cluster
 // forms. It is safe for concurrent use.
 type Replica struct {
-	self     string
-	log      *slog.Logger
-	time     *clustertime.Clock
-	fsm      *raftfsm.FSM
-	disks    *Disks
-	network  *peer.Network
-	ctx      context.Context
-	spawn    func(func())
-	fail     func(error)
-	transfer func(context.Context) error
+	cfg   Config
+	disks *Disks
 
 	proposer  *proposer
 	freshness *Freshness
@@ -117,8 +109,7 @@ type Replica struct {
 // New returns a replica whose Raft does not run yet.
 func New(c Config) *Replica {
 	rp := &Replica{
-		self: c.Self, log: c.Log, time: c.Time, fsm: c.FSM, disks: c.Disks, network: c.Network, ctx: c.Context, spawn: c.Spawn,
-		fail: c.Fail, transfer: c.TransferLeadership,
+		cfg: c, disks: c.Disks,
 	}
 	rp.proposer = newProposer(c.Self, rp.Running, peer.NewForwarder(c.Context, c.Network.Client()), c.Time.Now)
 	rp.proposer.fenceReason, rp.proposer.admit = c.Disks.fenceReason, c.Disks.admit
@@ -171,12 +162,12 @@ func (rp *Replica) Barriers() *Barriers { return rp.barriers }
 // Start opens the log and starts Raft. Call it once, when the network serves. The caller closes the result.
 func (rp *Replica) Start(c StartConfig) (*Raft, error) {
 	r, err := openConsensus(consensusConfig{
-		self: rp.self, dir: c.Dir, raft: c.Raft, bootstrap: c.Bootstrap, member: c.Member, beforePropose: c.BeforePropose, fatal: c.Fatal, wrap: c.Wrap,
-		fsm: rp.fsm, log: rp.log, time: rp.time, disks: rp.disks, end: rp.fail, fenced: &rp.fenced, room: rp.maySendSnapshot,
-		stream: rp.network.RaftStream(c.ClusterID, &rp.fenced),
-		cut:    func(id string) { rp.network.CutRaft(c.ClusterID, id) },
+		self: rp.cfg.Self, dir: c.Dir, raft: c.Raft, bootstrap: c.Bootstrap, member: c.Member, beforePropose: c.BeforePropose, fatal: c.Fatal, wrap: c.Wrap,
+		fsm: rp.cfg.FSM, log: rp.cfg.Log, time: rp.cfg.Time, disks: rp.disks, end: rp.cfg.Fail, fenced: &rp.fenced, room: rp.maySendSnapshot,
+		stream: rp.cfg.Network.RaftStream(c.ClusterID, &rp.fenced),
+		cut:    func(id string) { rp.cfg.Network.CutRaft(c.ClusterID, id) },
 		resume: c.Resume, seenAt: c.SeenAt, freeAt: rp.freeAt, diverged: c.Diverged,
-		hangUp: rp.network.HangUpRaft,
+		hangUp: rp.cfg.Network.HangUpRaft,
 		fetch: func(into raft.SnapshotStore, minIndex uint64) error {
 			return rp.fetchSnapshot(into, c.Peers(), minIndex)
 		},
@@ -204,22 +195,22 @@ func (rp *Replica) confirm(ctx context.Context, maxDelay time.Duration) (uint64,
 		return 0, peer.ErrNotLeader
 	}
 	if r.Leads() {
-		return rp.serveBarrier(ctx, rp.self, maxDelay)
+		return rp.serveBarrier(ctx, rp.cfg.Self, maxDelay)
 	}
 	leader := r.Leader()
-	if leader == "" || leader == rp.self {
+	if leader == "" || leader == rp.cfg.Self {
 		return 0, peer.ErrNotLeader
 	}
 	ctx, release := r.under(ctx, leader)
 	defer release()
-	return rp.network.Client().Barrier(ctx, leader, maxDelay)
+	return rp.cfg.Network.Client().Barrier(ctx, leader, maxDelay)
 }
 
 // roomAt returns an error if a member reports too little space for a snapshot of size bytes. A silent member is left to Raft.
 func (rp *Replica) roomAt(id string, size int64) error {
-	ctx, cancel := context.WithTimeout(rp.ctx, peer.StatusTimeout)
+	ctx, cancel := context.WithTimeout(rp.cfg.Context, peer.StatusTimeout)
 	defer cancel()
-	reply, err := rp.network.Client().Hello(ctx, id)
+	reply, err := rp.cfg.Network.Client().Hello(ctx, id)
 	if err != nil || reply.Room == 0 || reply.Room >= size {
 		return nil
 	}

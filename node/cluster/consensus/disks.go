@@ -326,7 +326,7 @@ func (rp *Replica) WatchLeadership(ctx context.Context) {
 	every := min(max(bound/8, 5*time.Millisecond), stallLook)
 	var transferring atomic.Bool
 	var next time.Time
-	rp.spawn(func() { rp.watchSpeed(ctx) })
+	rp.cfg.Spawn(func() { rp.watchSpeed(ctx) })
 	for {
 		select {
 		case <-tick.Next(every):
@@ -344,9 +344,9 @@ func (rp *Replica) WatchLeadership(ctx context.Context) {
 		}
 		if r.setFenced(reason != "") {
 			if reason != "" {
-				rp.log.Error("this node is fenced: it does not lead, and nothing goes to its followers", "reason", reason)
+				rp.cfg.Log.Error("this node is fenced: it does not lead, and nothing goes to its followers", "reason", reason)
 			} else {
-				rp.log.Info("this node may lead again")
+				rp.cfg.Log.Info("this node may lead again")
 			}
 		}
 		if s.low() == "" && !current.ejected() || !r.Leads() {
@@ -355,7 +355,7 @@ func (rp *Replica) WatchLeadership(ctx context.Context) {
 		}
 		if now := time.Now(); !now.Before(next) && transferring.CompareAndSwap(false, true) {
 			next = now.Add(transferInterval)
-			rp.spawn(func() {
+			rp.cfg.Spawn(func() {
 				defer transferring.Store(false)
 				rp.transferLeadership(ctx, r)
 			})
@@ -367,21 +367,21 @@ func (rp *Replica) WatchLeadership(ctx context.Context) {
 func (rp *Replica) transferLeadership(ctx context.Context, r *Raft) {
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
-	err := rp.transfer(ctx)
+	err := rp.cfg.TransferLeadership(ctx)
 	switch {
 	case errors.Is(err, ErrNoSuccessor) && rp.disks.low() != "":
 		if !rp.disks.alone.Swap(true) || r.once.Allow("nobody to hand over to", time.Minute) {
-			rp.log.Warn("little space on the disk, and no other node that could lead has more: new accounts, keys and sessions are refused", "reason", err.Error())
+			rp.cfg.Log.Warn("little space on the disk, and no other node that could lead has more: new accounts, keys and sessions are refused", "reason", err.Error())
 		}
 	case err != nil:
 		rp.disks.alone.Store(false)
 		if r.once.Allow("hand over", 10*time.Second) {
-			rp.log.Warn("leadership not handed over", "error", err)
+			rp.cfg.Log.Warn("leadership not handed over", "error", err)
 		}
 	default:
 		rp.disks.alone.Store(false)
 		rp.disks.transfers.Add(1)
-		rp.log.Warn("leadership handed over, because of the disk", "to", r.Leader(), "reason", cmp.Or(rp.disks.unreadyReason(), rp.disks.low()))
+		rp.cfg.Log.Warn("leadership handed over, because of the disk", "to", r.Leader(), "reason", cmp.Or(rp.disks.unreadyReason(), rp.disks.low()))
 	}
 }
 
@@ -403,13 +403,13 @@ func (rp *Replica) collectOnce() {
 	if _, level := rp.disks.worst(); level == peer.SpaceCritical {
 		return // it writes before it removes
 	}
-	rewritten, err := rp.fsm.CollectValueLog()
+	rewritten, err := rp.cfg.FSM.CollectValueLog()
 	rp.disks.collections.Add(1)
 	if rewritten {
 		rp.disks.rewritten.Add(1)
 	}
 	if err != nil {
-		rp.log.Warn("value log not collected", "error", err)
+		rp.cfg.Log.Warn("value log not collected", "error", err)
 	}
 }
 

@@ -39,7 +39,7 @@ func (rp *Replica) fetchSnapshot(into raft.SnapshotStore, peers []string, minInd
 	for _, from := range peers {
 		err := rp.fetchFrom(into, from, minIndex)
 		if err == nil {
-			rp.log.Warn("replaced the damaged snapshots with a peer's", "peer", from)
+			rp.cfg.Log.Warn("replaced the damaged snapshots with a peer's", "peer", from)
 			return nil
 		}
 		failures = append(failures, fmt.Sprintf("%s: %v", from, err))
@@ -66,9 +66,9 @@ func (rp *Replica) fetchFrom(into raft.SnapshotStore, from string, minIndex uint
 }
 
 func callPeer[A any](rp *Replica, target, path string, req any) (A, error) {
-	ctx, cancel := context.WithTimeout(rp.ctx, peer.ServerTimeout)
+	ctx, cancel := context.WithTimeout(rp.cfg.Context, peer.ServerTimeout)
 	defer cancel()
-	return peer.Call[A](ctx, rp.network.Client(), target, path, req, chunkBytes+peer.MaxSmallBody)
+	return peer.Call[A](ctx, rp.cfg.Network.Client(), target, path, req, chunkBytes+peer.MaxSmallBody)
 }
 
 // remoteSnapshot reads the content of a peer's snapshot.

@@ -36,7 +36,7 @@ func TestFollower_ALateSnapshotDropsNothing(t *testing.T) {
 			f.waitApplied(t, 10)
 
 			f.install(t, test.sender, log[:5])
-			if applied := f.fsm.AppliedIndex(); applied != 10 {
+			if applied := f.cfg.fsm.AppliedIndex(); applied != 10 {
 				t.Errorf("the state is at entry %d, want it to stay at 10", applied)
 			}
 			f.wantEntry(t, log[9])
@@ -265,7 +265,7 @@ func (f *follower) vote(t *testing.T, candidate string, term uint64, last lastEn
 
 func (f *follower) waitApplied(t *testing.T, index uint64) {
 	t.Helper()
-	waitUntil(t, "the entries are applied", func() bool { return f.fsm.AppliedIndex() == index })
+	waitUntil(t, "the entries are applied", func() bool { return f.cfg.fsm.AppliedIndex() == index })
 }
 
 func (f *follower) wantEntry(t *testing.T, want *raft.Log) {

@@ -65,9 +65,9 @@ func (rp *Replica) WatchLeaderless(r *Raft, settings RaftSettings, leaderNamed b
 		select {
 		case <-changed:
 		case <-overdue:
-			rp.leaderless.since.Store(rp.time.Now().UnixMilli())
+			rp.leaderless.since.Store(rp.cfg.Time.Now().UnixMilli())
 			rp.leaderless.began.Signal()
-		case <-rp.ctx.Done():
+		case <-rp.cfg.Context.Done():
 			return
 		}
 	}

@@ -37,7 +37,7 @@ func TestRaft_LateVotesElectNoSecondLeader(t *testing.T) {
 	// B transfers leadership to A. The others vote for A, but their answers are held, and so are all calls to A.
 	votes, heartbeats, rest := newHold(t), newHold(t), newHold(t)
 	holdVotes := func(call any) {
-		if vote, ok := call.(*raft.RequestVoteRequest); ok && string(vote.ID) == a.self {
+		if vote, ok := call.(*raft.RequestVoteRequest); ok && string(vote.ID) == a.cfg.self {
 			votes.wait()
 		}
 	}
@@ -87,8 +87,8 @@ func TestRaft_FollowersAnswerHeartbeatsDuringAWrite(t *testing.T) {
 
 	for range 3 { // more than can wait for a main loop
 		for _, follower := range nodes[1:] {
-			if answer := follower.heartbeat(t, leader.self, leader.Term()); !answer.Success {
-				t.Fatalf("%s answers %+v, want it to accept the heartbeat", follower.self, answer)
+			if answer := follower.heartbeat(t, leader.cfg.self, leader.Term()); !answer.Success {
+				t.Fatalf("%s answers %+v, want it to accept the heartbeat", follower.cfg.self, answer)
 			}
 		}
 	}
@@ -105,11 +105,11 @@ func TestRaft_StalledLeaderHearsItsSuccessor(t *testing.T) {
 	stalled.raft.Apply(newBarrier(t), patience)
 	waitUntil(t, "the leader waits for its disk", func() bool { return disk.arrived.Load() > 0 })
 
-	if answer := stalled.heartbeat(t, successor.self, term+1); !answer.Success || answer.Term != term+1 {
+	if answer := stalled.heartbeat(t, successor.cfg.self, term+1); !answer.Success || answer.Term != term+1 {
 		t.Errorf("the answer is %+v, want the heartbeat accepted in term %d", answer, term+1)
 	}
-	if stalled.Leads() || stalled.Leader() != successor.self {
-		t.Errorf("the node is a %v and names the leader %q, want a follower of %q", stalled.Role(), stalled.Leader(), successor.self)
+	if stalled.Leads() || stalled.Leader() != successor.cfg.self {
+		t.Errorf("the node is a %v and names the leader %q, want a follower of %q", stalled.Role(), stalled.Leader(), successor.cfg.self)
 	}
 	if role := stalled.raft.State(); role != raft.Leader || stalled.Term() != term {
 		t.Errorf("Raft has become a %v in term %d while its main loop waits, want the leader of term %d", role, stalled.Term(), term)
@@ -140,16 +140,16 @@ func TestRaft_AVoteEndsTheAcceptedHeartbeats(t *testing.T) {
 	voted := make(chan error, 1)
 	go func() {
 		voted <- voter.relay.RequestVote("", voter.address, &raft.RequestVoteRequest{
-			RPCHeader: headerOf(candidate.self), Term: term + 1, LastLogIndex: leader.LastIndex(), LastLogTerm: term, LeadershipTransfer: true,
+			RPCHeader: headerOf(candidate.cfg.self), Term: term + 1, LastLogIndex: leader.LastIndex(), LastLogTerm: term, LeadershipTransfer: true,
 		}, &vote)
 	}()
 	waitUntil(t, "the voter stores the term", func() bool { return storingTerm.arrived.Load() > 0 })
-	if answer := voter.heartbeat(t, leader.self, term); !answer.Success {
+	if answer := voter.heartbeat(t, leader.cfg.self, term); !answer.Success {
 		t.Errorf("before the vote, the answer is %+v, want the heartbeat accepted", answer)
 	}
 	storingTerm.release()
 	waitUntil(t, "the voter stores the vote", func() bool { return storingVote.arrived.Load() > 0 })
-	if answer := voter.heartbeat(t, leader.self, term); answer.Success || answer.Term != term+1 {
+	if answer := voter.heartbeat(t, leader.cfg.self, term); answer.Success || answer.Term != term+1 {
 		t.Errorf("during the vote, the answer is %+v, want a rejection with term %d", answer, term+1)
 	}
 	storingVote.release()
@@ -159,7 +159,7 @@ func TestRaft_AVoteEndsTheAcceptedHeartbeats(t *testing.T) {
 
 	// The copy of a heartbeat is enough for the main loop to learn of the leader.
 	waitUntil(t, "the voter follows the new leader", func() bool {
-		return voter.heartbeat(t, candidate.self, term+1).Success && voter.Leader() == candidate.self
+		return voter.heartbeat(t, candidate.cfg.self, term+1).Success && voter.Leader() == candidate.cfg.self
 	})
 }
 
@@ -261,7 +261,7 @@ func headerOf(id string) raft.RPCHeader {
 // beginElection sends the node the call that ends a transfer.
 func (n *relayedNode) beginElection(t *testing.T) {
 	t.Helper()
-	if err := n.relay.TimeoutNow("", n.address, &raft.TimeoutNowRequest{RPCHeader: headerOf(n.self)}, new(raft.TimeoutNowResponse)); err != nil {
+	if err := n.relay.TimeoutNow("", n.address, &raft.TimeoutNowRequest{RPCHeader: headerOf(n.cfg.self)}, new(raft.TimeoutNowResponse)); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -133,7 +133,7 @@ func (p *proposer) try(ctx context.Context, requestID [16]byte, cmd state.Comman
 	if r == nil {
 		return state.Result{}, fmt.Errorf("%w: stopping", state.ErrUnknown)
 	}
-	if err := r.fsm.WaitApplied(ctx, result.Index); err != nil {
+	if err := r.cfg.fsm.WaitApplied(ctx, result.Index); err != nil {
 		return state.Result{}, state.Unknown(fmt.Errorf("applied by the cluster but not here yet: %w", err))
 	}
 	return result, nil
@@ -242,8 +242,8 @@ func (r *Raft) apply(ctx context.Context, envelope []byte) (state.Result, error)
 	if !r.Leads() {
 		return state.Result{}, peer.ErrNotLeader
 	}
-	if r.beforePropose != nil {
-		if err := r.beforePropose(ctx, r, envelope); err != nil {
+	if r.cfg.beforePropose != nil {
+		if err := r.cfg.beforePropose(ctx, r, envelope); err != nil {
 			return state.Result{}, err
 		}
 	}

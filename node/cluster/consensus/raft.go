@@ -68,22 +68,16 @@ type consensusConfig struct {
 
 // Raft wraps this node's running Raft, and tracks the leader and the silent followers. It is safe for concurrent use.
 type Raft struct {
-	self  string
+	cfg   consensusConfig
 	raft  *raft.Raft
-	fsm   *raftfsm.FSM
 	store *logstore.Store
-	log   *slog.Logger
 	times *raftTimes
 	pacer *idlePacer
-	time  *clustertime.Clock
 
 	snapshots     *Snapshots
 	sinceSnapshot atomic.Int64 // bytes of entries: see countingFSM
 	parts         *spentParts
 	partsLog      *partsLog
-	freeAt        func(ctx context.Context, id string) (int64, error) // see consensusConfig
-
-	beforePropose func(ctx context.Context, r *Raft, envelope []byte) error
 
 	heartbeats heartbeats
 	pipelines  sync.Map // the open *raftPipeline of each raft.ServerID
@@ -96,9 +90,6 @@ type Raft struct {
 	resumable bool // at the start, the state had all that this node had applied before
 	rebuilt   bool // at the start, the state came from the snapshot and the log, and may have lacked the latest entries
 
-	// fenced is set while this node must not lead, whatever its role in Raft.
-	fenced       *atomic.Bool
-	cut          func(peer string)
 	end          func(error)
 	transfers    transfers
 	maxTransfer  time.Duration // how long Raft can take to end a transfer
@@ -222,12 +213,12 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	c.NoSnapshotRestoreOnStart = applied >= snapshot
 
 	r := &Raft{
-		self: cfg.self, fsm: cfg.fsm, store: store, log: cfg.log, beforePropose: cfg.beforePropose, times: newRaftTimes(), time: cfg.time,
+		cfg: cfg, store: store, times: newRaftTimes(),
 		notify: make(chan bool, 1), observed: make(chan raft.Observation, 256), stop: make(chan struct{}),
 		contactLost: make(map[string]time.Time), pacer: new(idlePacer), appends: &cfg.disks.appends, snapshots: files,
 		commits: commits, resumable: resumable, rebuilt: rebuilt && !resumable,
-		parts: &spentParts{ended: make(chan struct{}, 1)}, partsLog: parts, freeAt: cfg.freeAt,
-		fenced: cfg.fenced, cut: cfg.cut, end: cfg.end, maxTransfer: c.ElectionTimeout + raftTimeout + transferSlack,
+		parts: &spentParts{ended: make(chan struct{}, 1)}, partsLog: parts,
+		end: cfg.end, maxTransfer: c.ElectionTimeout + raftTimeout + transferSlack,
 	}
 	var logs LogStore = store
 	if cfg.wrap != nil {
@@ -378,9 +369,9 @@ func (r *Raft) noteLeader() {
 		r.lastLeader.Store(&leader)
 		if leader != "" {
 			r.leaderMoves.Add(1)
-			r.log.Info("leader", "leader", leader)
+			r.cfg.log.Info("leader", "leader", leader)
 		} else {
-			r.log.Info("no leader")
+			r.cfg.log.Info("no leader")
 		}
 	}
 	if r.Role() != raft.Leader {
@@ -407,14 +398,14 @@ func (r *Raft) Leader() string {
 		return later
 	}
 	_, id := r.raft.LeaderWithID()
-	if string(id) == r.self && r.fenced.Load() {
+	if string(id) == r.cfg.self && r.cfg.fenced.Load() {
 		return "" // the others elect one, or have, and Raft may not have heard of it
 	}
 	return string(id)
 }
 
 // Leads reports whether this node considers itself the leader. Only a committed entry proves that it is.
-func (r *Raft) Leads() bool { return !r.fenced.Load() && r.Role() == raft.Leader }
+func (r *Raft) Leads() bool { return !r.cfg.fenced.Load() && r.Role() == raft.Leader }
 
 // setFenced fences this node or lifts the fence, and reports whether that is a change.
 //
@@ -422,11 +413,11 @@ func (r *Raft) Leads() bool { return !r.fenced.Load() && r.Role() == raft.Leader
 // leadership would wait for the main loop too. So the node blocks Raft's outgoing connections, and the followers elect a new
 // leader. Incoming connections stay open for that leader's heartbeats.
 func (r *Raft) setFenced(on bool) (changed bool) {
-	if r.fenced.Swap(on) == on {
+	if r.cfg.fenced.Swap(on) == on {
 		return false
 	}
 	if on {
-		r.cut("")
+		r.cfg.cut("")
 	}
 	r.noteLeader()
 	return true
@@ -472,7 +463,7 @@ func (r *Raft) shutdown() error {
 	case err := <-done:
 		return err
 	case <-timer.C:
-		r.log.Warn("raft has not stopped in time; going on without it", "waited", raftStop.String())
+		r.cfg.log.Warn("raft has not stopped in time; going on without it", "waited", raftStop.String())
 		return nil
 	}
 }
@@ -532,12 +523,12 @@ func (idAddresses) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 
 // stamped returns a command with the cluster's time in place of the proposer's. Every command passes here on its way into the log.
 func (r *Raft) stamped(envelope []byte) []byte {
-	return state.Stamp(envelope, r.time.Stamp(func() bool {
+	return state.Stamp(envelope, r.cfg.time.Stamp(func() bool {
 		servers := r.raft.GetConfiguration()
 		_, self := r.raft.LeaderWithID()
 		otherVoter := func(s raft.Server) bool { return s.Suffrage == raft.Voter && s.ID != self }
 		return servers.Error() == nil && !slices.ContainsFunc(servers.Configuration().Servers, otherVoter)
-	}, r.fsm.Time()))
+	}, r.cfg.fsm.Time()))
 }
 
 // LastIndex returns the index of the last entry in this node's log.

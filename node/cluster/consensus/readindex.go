@@ -69,7 +69,7 @@ func (r *Raft) readIndex(ctx context.Context) (index uint64, ok bool) {
 		if err != nil || !r.Leads() || r.Term() != term {
 			return 0, false
 		}
-		if r.heartbeats.confirm(servers, r.self, term, after) {
+		if r.heartbeats.confirm(servers, r.cfg.self, term, after) {
 			return index, true
 		}
 		select {

@@ -109,7 +109,7 @@ func (r *Raft) installState(ctx context.Context, with Replacement) error {
 	}
 	// Raft ends the process if it cannot restore a snapshot that it has accepted.
 	err = raftfsm.CheckSnapshot(io.NewSectionReader(merged, 0, size))
-	if free, _ := r.freeAt(ctx, r.self); err == nil && free < installFactor*size {
+	if free, _ := r.cfg.freeAt(ctx, r.cfg.self); err == nil && free < installFactor*size {
 		err = (&LackOfRoom{free}).Refusal(size, 2)
 	}
 	if err == nil && ctx.Err() != nil {
@@ -120,7 +120,7 @@ func (r *Raft) installState(ctx context.Context, with Replacement) error {
 		return err
 	}
 	with.Progress("switching to the backup")
-	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: r.fsm.AppliedIndex(), Term: term, Size: size}
+	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: r.cfg.fsm.AppliedIndex(), Term: term, Size: size}
 	guarded := &guardedReader{source: merged, node: r, term: term}
 	// Raft changes nothing before its first read. After that read proposals can be allowed again, because they queue
 	// behind the restore.

@@ -63,7 +63,7 @@ func (rp *Replica) WatchResumed(r *Raft, settings RaftSettings, leaderExpected b
 	for {
 		select {
 		case <-searches.C:
-		case <-rp.ctx.Done():
+		case <-rp.cfg.Context.Done():
 			return
 		}
 		if rp.freshness.Confirmed() {
@@ -73,11 +73,11 @@ func (rp *Replica) WatchResumed(r *Raft, settings RaftSettings, leaderExpected b
 			rp.resumption.contrary = 0 // a node that serves already goes on while it catches up
 			continue
 		}
-		ctx, cancel := context.WithTimeout(rp.ctx, interval)
+		ctx, cancel := context.WithTimeout(rp.cfg.Context, interval)
 		reached := reachesLeader(ctx)
 		cancel()
-		if rp.ctx.Err() == nil && rp.resumption.note(reached) && reached {
-			rp.log.Warn("the cluster has a leader that does not reach this node: requests get a 503 until it does")
+		if rp.cfg.Context.Err() == nil && rp.resumption.note(reached) && reached {
+			rp.cfg.Log.Warn("the cluster has a leader that does not reach this node: requests get a 503 until it does")
 		}
 	}
 }
@@ -85,8 +85,8 @@ func (rp *Replica) WatchResumed(r *Raft, settings RaftSettings, leaderExpected b
 // CompleteUntil returns a time, by the cluster's clock, up to which the state has every acknowledged change. That is the time of its
 // last entry or of its last proof of freshness, whichever is later. Call it before reading the state.
 func (rp *Replica) CompleteUntil() time.Time {
-	now := rp.time.Now()
-	age := now.Sub(time.UnixMilli(rp.fsm.Time()))
+	now := rp.cfg.Time.Now()
+	age := now.Sub(time.UnixMilli(rp.cfg.FSM.Time()))
 	if proven, ok := rp.freshness.Age(time.Now()); ok && (age < 0 || proven < age) { // a restore can put the log's time ahead
 		age = proven
 	}

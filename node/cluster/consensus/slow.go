@@ -238,11 +238,11 @@ func (rp *Replica) compare(ctx context.Context, fast, negligible time.Duration) 
 		if m.Voter {
 			c.voters++
 		}
-		if !m.Voter || m.ID == rp.self {
+		if !m.Voter || m.ID == rp.cfg.Self {
 			continue
 		}
 		wg.Go(func() {
-			took, err := peer.Call[time.Duration](ctx, rp.network.Client(), m.ID, pathWriteTime, writeTimeRequest{negligible}, peer.MaxSmallBody)
+			took, err := peer.Call[time.Duration](ctx, rp.cfg.Network.Client(), m.ID, pathWriteTime, writeTimeRequest{negligible}, peer.MaxSmallBody)
 			if err == nil && took <= fast {
 				faster.Add(1)
 			} else if err == nil {

@@ -90,9 +90,9 @@ func (r *Raft) replaceLostSnapshots() {
 		if cause == nil || highest == 0 {
 			continue // the signal was about a snapshot that is no longer needed
 		}
-		r.log.Warn("the newest snapshot cannot be read: writing a new one", "error", cause)
+		r.cfg.log.Warn("the newest snapshot cannot be read: writing a new one", "error", cause)
 		if err := r.await(context.Background(), r.raft.Snapshot()); err != nil {
-			r.log.Warn("snapshot not written", "error", err)
+			r.cfg.log.Warn("snapshot not written", "error", err)
 		}
 		select {
 		case <-time.After(rewritePause):

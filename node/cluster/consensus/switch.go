@@ -149,7 +149,7 @@ func (r *Raft) checkRoom(ctx context.Context, size int64, warn func(string)) err
 			continue
 		}
 		voters++
-		switch free, err := r.freeAt(ctx, m.ID); {
+		switch free, err := r.cfg.freeAt(ctx, m.ID); {
 		case err != nil:
 			lack = cmp.Or(lack, fmt.Errorf("%s does not answer", m.ID))
 		case free >= size:
@@ -157,7 +157,7 @@ func (r *Raft) checkRoom(ctx context.Context, size int64, warn func(string)) err
 		default:
 			lack = fmt.Errorf("the restore needs %s of disk space on this node and on a majority, and %s has %s to spare: "+
 				`free some space, or see "Restoring" in docs/operate/backup.md`, byteText(size), m.ID, byteText(free))
-			if m.ID == r.self {
+			if m.ID == r.cfg.self {
 				return lack
 			}
 			warnings = append(warnings, fmt.Sprintf("%s has %s of disk space to spare, and may need %s: it then takes no entries until you free some",
@@ -175,13 +175,13 @@ func (r *Raft) checkRoom(ctx context.Context, size int64, warn func(string)) err
 
 // freeAt returns how many bytes a member can store.
 func (rp *Replica) freeAt(ctx context.Context, id string) (int64, error) {
-	if id == rp.self {
+	if id == rp.cfg.Self {
 		rp.disks.checkAll()
 		return rp.disks.LargestSnapshot(), nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, 3*peer.StatusTimeout)
 	defer cancel()
-	reply, err := rp.network.Client().Hello(ctx, id)
+	reply, err := rp.cfg.Network.Client().Hello(ctx, id)
 	return reply.Room, err
 }
 

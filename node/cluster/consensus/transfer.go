@@ -75,7 +75,7 @@ func (r *Raft) TransferTo(ctx context.Context, id, address string) error {
 	}
 	if !errors.Is(err, raft.ErrLeadershipTransferInProgress) && !errors.Is(err, raft.ErrEnqueueTimeout) {
 		r.transfers.fail(id, r.raft.LastIndex())
-		r.cut(id)
+		r.cfg.cut(id)
 	}
 	return fmt.Errorf("hand over: %w", err)
 }

@@ -62,7 +62,7 @@ func (r *Raft) keepLogShort(interval time.Duration, trailing uint64) {
 			err = r.trimLog(bound)
 		}
 		if err != nil && !errors.Is(err, raft.ErrRaftShutdown) {
-			r.log.Warn("raft log not trimmed", "error", err)
+			r.cfg.log.Warn("raft log not trimmed", "error", err)
 		}
 	}
 }

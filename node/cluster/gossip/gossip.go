@@ -74,15 +74,12 @@ const (
 
 // Gossip is this node's memberlist. It tracks liveness, measures clock offsets and carries the limiter's packets.
 type Gossip struct {
-	self      string
+	cfg       Config
 	log       *slog.Logger
 	transport *gossipTransport
 	keyring   *memberlist.Keyring // set by start
 	address   string              // advertised
-	clocks    *clustertime.Peers
-	discovery peer.Discovery
-	events    wait.Broadcast                                           // a node came or went
-	connected func(ctx context.Context, id string) (netip.Addr, error) // see Config; may be nil
+	events    wait.Broadcast      // a node came or went
 	progress  progress
 
 	receive atomic.Pointer[func(from string, packet []byte)]
@@ -150,9 +147,9 @@ func Listen(c Config) (*Gossip, error) {
 	ctx, stop := context.WithCancel(context.Background())
 	drainCtx, drain := context.WithCancel(ctx)
 	g := &Gossip{
-		self: c.Self, log: c.Log.With("component", "gossip"), transport: transport, address: address,
-		clocks: c.Clocks, discovery: c.Discovery, connected: c.Connected, progress: progress{own: c.Applied},
-		inbox: make(chan []byte, packetQueue), alive: make(map[string]*memberlist.Node), lost: make(map[string]time.Time), tried: make(map[string]string),
+		cfg: c, log: c.Log.With("component", "gossip"), transport: transport, address: address,
+		progress: progress{own: c.Applied},
+		inbox:    make(chan []byte, packetQueue), alive: make(map[string]*memberlist.Node), lost: make(map[string]time.Time), tried: make(map[string]string),
 		ctx: ctx, stop: stop, drain: drain, drained: make(chan struct{}),
 	}
 	// Drop everything that arrives before memberlist runs.
@@ -181,7 +178,7 @@ func (g *Gossip) start(clusterID string, keys [][]byte, members func() []peer.Ad
 	if err != nil {
 		return fmt.Errorf("gossip.advertise: %w", err)
 	}
-	ip, err := g.discovery.OwnIP(host, g.transport.ip())
+	ip, err := g.cfg.Discovery.OwnIP(host, g.transport.ip())
 	if err != nil {
 		return fmt.Errorf("gossip.advertise: %w", err)
 	}
@@ -193,7 +190,7 @@ func (g *Gossip) start(clusterID string, keys [][]byte, members func() []peer.Ad
 		return fmt.Errorf("start gossip: %w", err)
 	}
 	c := memberlist.DefaultLANConfig()
-	c.Name = g.self
+	c.Name = g.cfg.Self
 	c.Transport = g.transport
 	c.AdvertiseAddr, c.AdvertisePort = ip.String(), port
 	c.BindPort = port
@@ -293,7 +290,7 @@ func (g *Gossip) deliver(known func(id string) bool) {
 				continue
 			}
 			from, packet, ok := openPacket(msg)
-			if !ok || from == g.self || !known(from) {
+			if !ok || from == g.cfg.Self || !known(from) {
 				g.badPackets.Add(1)
 				continue
 			}
@@ -342,7 +339,7 @@ func (g *Gossip) Send(node string, packet []byte) {
 	if to == nil || !g.started.Load() {
 		return
 	}
-	msg, err := sealPacket(g.self, packet)
+	msg, err := sealPacket(g.cfg.Self, packet)
 	if err != nil {
 		if g.once.Allow("packet", time.Minute) {
 			g.log.Warn("packet not sent", "error", err)
@@ -456,7 +453,7 @@ func (e *gossipEvents) NotifyJoin(n *memberlist.Node) {
 	e.alive[n.Name] = &node
 	delete(e.lost, n.Name)
 	e.mu.Unlock()
-	if n.Name != e.self {
+	if n.Name != e.cfg.Self {
 		e.log.Info("node seen", "peer", n.Name, "address", n.Address())
 	}
 	e.events.Signal()
@@ -467,9 +464,9 @@ func (e *gossipEvents) NotifyLeave(n *memberlist.Node) {
 	delete(e.alive, n.Name)
 	e.lost[n.Name] = time.Now()
 	e.mu.Unlock()
-	e.clocks.Forget(n.Name)
+	e.cfg.Clocks.Forget(n.Name)
 	e.transport.members.forget(n.Name)
-	if n.Name != e.self {
+	if n.Name != e.cfg.Self {
 		e.log.Info("node lost", "peer", n.Name, "address", n.Address())
 	}
 	e.events.Signal()
@@ -487,7 +484,7 @@ func (e *gossipEvents) NotifyUpdate(n *memberlist.Node) {
 type gossipPing Gossip
 
 func (p *gossipPing) AckPayload() []byte {
-	return p.progress.appendOwn(binary.BigEndian.AppendUint64(nil, uint64(p.clocks.Own().UnixNano())))
+	return p.progress.appendOwn(binary.BigEndian.AppendUint64(nil, uint64(p.cfg.Clocks.Own().UnixNano())))
 }
 
 func (p *gossipPing) NotifyPingComplete(other *memberlist.Node, rtt time.Duration, payload []byte) {
@@ -496,7 +493,7 @@ func (p *gossipPing) NotifyPingComplete(other *memberlist.Node, rtt time.Duratio
 	}
 	p.progress.hear(other.Name, payload[8:])
 	theirs := time.Unix(0, int64(binary.BigEndian.Uint64(payload)))
-	p.clocks.Observe(other.Name, theirs, rtt)
+	p.cfg.Clocks.Observe(other.Name, theirs, rtt)
 }
 
 // gossipConflict is memberlist's ConflictDelegate.

@@ -97,7 +97,7 @@ func TestGossip_PacketsAndStrangers(t *testing.T) {
 	enter := func(g *Gossip) {
 		mu.Lock()
 		defer mu.Unlock()
-		all = append(all, peer.Addr{ID: g.self, Gossip: g.address})
+		all = append(all, peer.Addr{ID: g.cfg.Self, Gossip: g.address})
 	}
 	a, b := gossiper(t, "clu_1", 1, members), gossiper(t, "clu_1", 1, members)
 	otherKey, otherLabel := gossiper(t, "clu_1", 2, members), gossiper(t, "clu_2", 1, members)
@@ -114,9 +114,9 @@ func TestGossip_PacketsAndStrangers(t *testing.T) {
 	b.receive.Store(&receive)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	want := a.self + " hello"
+	want := a.cfg.Self + " hello"
 	for received := ""; received != want; {
-		a.Send(b.self, []byte("hello"))
+		a.Send(b.cfg.Self, []byte("hello"))
 		select {
 		case received = <-got:
 			if received != want {
@@ -147,16 +147,16 @@ func TestGossip_PacketsAndStrangers(t *testing.T) {
 		}
 	}
 	for _, g := range []*Gossip{a, b} {
-		if g.IsAlive(otherKey.self) || g.IsAlive(otherLabel.self) || g.seen() != 2 {
-			t.Errorf("%s sees %d nodes", g.self, g.seen())
+		if g.IsAlive(otherKey.cfg.Self) || g.IsAlive(otherLabel.cfg.Self) || g.seen() != 2 {
+			t.Errorf("%s sees %d nodes", g.cfg.Self, g.seen())
 		}
 	}
 	if err := a.Leave(); err != nil {
 		t.Errorf("leave: %v", err)
 	}
-	for b.IsAlive(a.self) {
+	for b.IsAlive(a.cfg.Self) {
 		changed := b.events.Wait()
-		if !b.IsAlive(a.self) {
+		if !b.IsAlive(a.cfg.Self) {
 			break
 		}
 		select {
@@ -172,17 +172,17 @@ func TestGossip_PacketsAndStrangers(t *testing.T) {
 func TestGossip_RestartedNodeTellsEveryMember(t *testing.T) {
 	t.Parallel()
 	a := gossiper(t, "clu_1", 1, func() []peer.Addr { return nil })
-	members := func() []peer.Addr { return []peer.Addr{{ID: a.self, Gossip: a.address}} }
+	members := func() []peer.Addr { return []peer.Addr{{ID: a.cfg.Self, Gossip: a.address}} }
 	b, c := gossiper(t, "clu_1", 1, members), gossiper(t, "clu_1", 1, members)
-	seen := func() bool { return a.IsAlive(c.self) && b.IsAlive(c.self) }
+	seen := func() bool { return a.IsAlive(c.cfg.Self) && b.IsAlive(c.cfg.Self) }
 	eventually(t, "the node is seen", seen)
 	_ = c.Leave() // the wait below shows whether the news arrived
 	c.Close()
-	eventually(t, "the node is gone", func() bool { return !a.IsAlive(c.self) && !b.IsAlive(c.self) })
+	eventually(t, "the node is gone", func() bool { return !a.IsAlive(c.cfg.Self) && !b.IsAlive(c.cfg.Self) })
 
-	contacted := &lineWatcher{text: []byte("Initiating push/pull sync with: " + b.self)}
+	contacted := &lineWatcher{text: []byte("Initiating push/pull sync with: " + b.cfg.Self)}
 	handler := slog.NewTextHandler(contacted, &slog.HandlerOptions{Level: slog.LevelDebug})
-	again, err := Listen(Config{Self: c.self, Settings: Settings{Listen: c.address}, Clocks: clustertime.NewPeers(time.Now), Log: slog.New(handler)})
+	again, err := Listen(Config{Self: c.cfg.Self, Settings: Settings{Listen: c.address}, Clocks: clustertime.NewPeers(time.Now), Log: slog.New(handler)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -258,7 +258,7 @@ func TestGossip_ReplayedAndAltered(t *testing.T) {
 	var taken atomic.Int64
 	receive := func(string, []byte) { taken.Add(1) }
 	b.receive.Store(&receive)
-	msg, err := sealPacket(a.self, []byte("ten units of share"))
+	msg, err := sealPacket(a.cfg.Self, []byte("ten units of share"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -310,7 +310,7 @@ func TestGossip_ReplayedAndAltered(t *testing.T) {
 	send(sealed(t, a, msg))
 	eventually(t, "a packet of the new key", func() bool { return taken.Load() == 2 })
 	// The limiter's packets are noticed however long ago they came: sealed anew, they are nothing that the first filter knows.
-	if msg, err = sealPacket(a.self, numbered(1, 7)); err != nil {
+	if msg, err = sealPacket(a.cfg.Self, numbered(1, 7)); err != nil {
 		t.Fatal(err)
 	}
 	for n := range 3 {
@@ -438,7 +438,7 @@ func TestGossip_AlteredStreams(t *testing.T) {
 		t.Errorf("%d nodes are seen", b.seen())
 	}
 	send(genuine) // or all of this would prove nothing
-	eventually(t, "the genuine stream", func() bool { return b.IsAlive(a.self) })
+	eventually(t, "the genuine stream", func() bool { return b.IsAlive(a.cfg.Self) })
 }
 
 // Whatever becomes of the keys, the first one seals, all of them open, and no other does.

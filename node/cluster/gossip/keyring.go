@@ -66,11 +66,8 @@ type KeyringConfig struct {
 
 // Keyring keeps gossip's keys in step with the newest keyring in the log.
 type Keyring struct {
+	cfg     KeyringConfig
 	derived []Key // from the cluster secrets; the first is in use until a keyring is stored
-	log     *slog.Logger
-	sealer  *secret.Sealer
-	fsm     *raftfsm.FSM
-	gossip  *Gossip
 
 	mu  sync.Mutex // held while the keys in use change
 	now atomic.Pointer[runningKeyring]
@@ -80,7 +77,7 @@ type Keyring struct {
 
 // NewKeyring returns the keyring of a gossip that has not started.
 func NewKeyring(c KeyringConfig) *Keyring {
-	kr := &Keyring{log: c.Log, sealer: c.Sealer, fsm: c.FSM, gossip: c.Gossip}
+	kr := &Keyring{cfg: c}
 	// The previous secret comes first, because the nodes that have not restarted yet hold only that one.
 	for _, k := range slices.Concat(c.Keys.Previous, []secret.ClusterKeys{c.Keys}) {
 		kr.derived = append(kr.derived, Key{id: gossipKeyID(k.Gossip[:]), key: k.Gossip[:]})
@@ -110,7 +107,7 @@ func (kr *Keyring) openKeyring(stored state.GossipKeyring) (*runningKeyring, err
 	}
 	r := &runningKeyring{version: stored.Version, primary: stored.Primary, newest: stored}
 	for _, k := range stored.Keys {
-		key, err := kr.sealer.Open(state.GossipKeyPurpose(k.ID), k.Sealed)
+		key, err := kr.cfg.Sealer.Open(state.GossipKeyPurpose(k.ID), k.Sealed)
 		if err != nil {
 			return nil, fmt.Errorf("%w: the key of gossip %s: %w", state.ErrSecretsKey, k.ID, err)
 		}
@@ -133,7 +130,7 @@ func (kr *Keyring) openKeyring(stored state.GossipKeyring) (*runningKeyring, err
 
 // Check returns an error if this node cannot decrypt the stored keyring.
 func (kr *Keyring) Check() error {
-	_, err := kr.openKeyring(kr.fsm.GossipKeyring())
+	_, err := kr.openKeyring(kr.cfg.FSM.GossipKeyring())
 	return err
 }
 
@@ -142,11 +139,11 @@ func (kr *Keyring) Check() error {
 func (kr *Keyring) Start(clusterID string, members func() []peer.Addr, known func(id string) bool) error {
 	kr.mu.Lock()
 	defer kr.mu.Unlock()
-	running, err := kr.openKeyring(kr.fsm.GossipKeyring())
+	running, err := kr.openKeyring(kr.cfg.FSM.GossipKeyring())
 	if err != nil {
 		return err
 	}
-	if err := kr.gossip.start(clusterID, running.material(), members, known); err != nil {
+	if err := kr.cfg.Gossip.start(clusterID, running.material(), members, known); err != nil {
 		return err
 	}
 	kr.now.Store(running)
@@ -157,24 +154,24 @@ func (kr *Keyring) Start(clusterID string, members func() []peer.Addr, known fun
 // Adopt switches gossip to the newest keyring that this node has applied. It is cheap if nothing has changed.
 func (kr *Keyring) Adopt() {
 	running := kr.now.Load()
-	if running == nil || sameKeyring(running.newest, kr.fsm.GossipKeyring()) {
+	if running == nil || sameKeyring(running.newest, kr.cfg.FSM.GossipKeyring()) {
 		return
 	}
 	kr.mu.Lock()
 	defer kr.mu.Unlock()
-	stored := kr.fsm.GossipKeyring()
+	stored := kr.cfg.FSM.GossipKeyring()
 	running = kr.now.Load()
 	if sameKeyring(running.newest, stored) || !kr.gossiping {
 		return
 	}
-	log := kr.log.With("component", "gossip")
+	log := kr.cfg.Log.With("component", "gossip")
 	next, err := kr.openKeyring(stored)
 	if err == nil && running.problem == nil && sameKeys(running, next) {
 		kr.now.Store(next) // only re-encrypted, so gossip needs no change
 		return
 	}
 	if err == nil {
-		err = kr.gossip.setKeys(next.material())
+		err = kr.cfg.Gossip.setKeys(next.material())
 	}
 	if err != nil {
 		// Keep the current keys. The other nodes still have them, because a key cannot be removed while this node needs it.
@@ -219,7 +216,7 @@ func NewKey(text string) (Key, error) {
 // Stored returns the keyring in its stored form, as the base for a change. Before the first change it holds only the derived
 // key. That change stores the derived key too, so the record is complete from then on.
 func (kr *Keyring) Stored() (state.GossipKeyring, error) {
-	stored := kr.fsm.GossipKeyring()
+	stored := kr.cfg.FSM.GossipKeyring()
 	if stored.Version > 0 {
 		stored.Keys = slices.Clone(stored.Keys)
 		return stored, nil
@@ -242,7 +239,7 @@ func (kr *Keyring) IsDerived(id string) bool {
 
 // Seal encrypts a key for the replicated state.
 func (kr *Keyring) Seal(k Key) ([]byte, error) {
-	return kr.sealer.Seal(state.GossipKeyPurpose(k.id), k.key)
+	return kr.cfg.Sealer.Seal(state.GossipKeyPurpose(k.id), k.key)
 }
 
 // Version returns the version of the keyring in use. It is 0 for the derived key, and before gossip runs.

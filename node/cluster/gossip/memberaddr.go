@@ -93,13 +93,13 @@ func (g *Gossip) reached(ctx context.Context, m peer.Addr, advertised netip.Addr
 	if err != nil || net.ParseIP(host) != nil {
 		return advertised, err
 	}
-	if peer, _, err := net.SplitHostPort(m.Peer); err == nil && peer == host && g.connected != nil {
-		ip, err := g.connected(ctx, m.ID)
+	if peer, _, err := net.SplitHostPort(m.Peer); err == nil && peer == host && g.cfg.Connected != nil {
+		ip, err := g.cfg.Connected(ctx, m.ID)
 		if err != nil || ip.Is4() == advertised.Is4() { // the member listens where it says, by IPv4 or by IPv6
 			return ip, err
 		}
 	}
-	list, err := g.discovery.Expand(ctx, m.Gossip)
+	list, err := g.cfg.Discovery.Expand(ctx, m.Gossip)
 	if err != nil {
 		return advertised, err
 	}

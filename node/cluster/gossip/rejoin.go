@@ -22,7 +22,7 @@ func (g *Gossip) rejoin(members func() []peer.Addr) {
 	announce := sync.OnceFunc(g.announce)
 	for {
 		for _, m := range members() {
-			if m.ID == g.self {
+			if m.ID == g.cfg.Self {
 				continue
 			}
 			if g.IsAlive(m.ID) {
@@ -51,7 +51,7 @@ func (g *Gossip) rejoin(members func() []peer.Addr) {
 
 // join exchanges member lists with a lost member.
 func (g *Gossip) join(m peer.Addr) error {
-	address, err := g.discovery.Numeric(g.ctx, m.Gossip)
+	address, err := g.cfg.Discovery.Numeric(g.ctx, m.Gossip)
 	g.tries(m.ID, cmp.Or(address, m.Gossip))
 	if err != nil {
 		return err
@@ -66,7 +66,7 @@ func (g *Gossip) announce() {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	for id, node := range g.alive {
-		if id == g.self {
+		if id == g.cfg.Self {
 			continue
 		}
 		g.wg.Go(func() {

@@ -42,18 +42,18 @@ func TestRejoin_FindsAMemberThatDoesNotSearch_Long(t *testing.T) {
 func findLostMember(t *testing.T, within time.Duration) {
 	noMembers := func() []peer.Addr { return nil }
 	seen, lost := gossiper(t, "clu_1", 1, noMembers), gossiper(t, "", 1, noMembers)
-	members := []peer.Addr{{ID: seen.self, Gossip: seen.address}, {ID: lost.self, Gossip: lost.address}}
+	members := []peer.Addr{{ID: seen.cfg.Self, Gossip: seen.address}, {ID: lost.cfg.Self, Gossip: lost.address}}
 	for range 3 {
 		members = append(members, peer.Addr{ID: newNodeID(), Gossip: mutePort(t).Addr().String()})
 	}
 	g := gossiper(t, "clu_1", 1, func() []peer.Addr { return members })
-	eventually(t, "the first attempt", func() bool { return g.IsAlive(seen.self) && g.LastTriedAddress(lost.self) != "" })
+	eventually(t, "the first attempt", func() bool { return g.IsAlive(seen.cfg.Self) && g.LastTriedAddress(lost.cfg.Self) != "" })
 
 	if err := lost.start("clu_1", [][]byte{testGossipKey(1)}, noMembers, secret.ValidNodeID); err != nil {
 		t.Fatal(err)
 	}
 	back := time.Now()
-	eventually(t, "the member is seen", func() bool { return g.IsAlive(lost.self) })
+	eventually(t, "the member is seen", func() bool { return g.IsAlive(lost.cfg.Self) })
 	if took := time.Since(back); took > within {
 		t.Errorf("the member is seen after %s, want %s at most", took, within)
 	}

@@ -52,9 +52,9 @@ func (d *Departure) KeepSwitching(ctx context.Context, lim *limiter.Limiter) {
 	defer cancel()
 	for done := uint64(0); ; {
 		var begins <-chan time.Time
-		if rosters := d.fsm.Limiter().Rosters; len(rosters) > 1 && rosters[len(rosters)-1].Index > done {
+		if rosters := d.cfg.FSM.Limiter().Rosters; len(rosters) > 1 && rosters[len(rosters)-1].Index > done {
 			newest := rosters[len(rosters)-1]
-			if left := time.UnixMilli(newest.From).Sub(d.clock()); left > 0 {
+			if left := time.UnixMilli(newest.From).Sub(d.cfg.Clock()); left > 0 {
 				begins = time.After(left)
 			} else {
 				done = newest.Index
@@ -71,9 +71,9 @@ func (d *Departure) KeepSwitching(ctx context.Context, lim *limiter.Limiter) {
 }
 
 func (d *Departure) switchRoster(ctx context.Context, lim *limiter.Limiter, index uint64) {
-	if d.fsm.Level() >= state.Level16 {
+	if d.cfg.FSM.Level() >= state.Level16 {
 		lim.Switch(index, func(add func(string, []byte)) {
-			d.askMembers(ctx, pathSwitched, index, maxCensusBody, d.gossip.IsAlive, add)
+			d.askMembers(ctx, pathSwitched, index, maxCensusBody, d.cfg.Gossip.IsAlive, add)
 		})
 	}
 }
@@ -89,13 +89,13 @@ func (d *Departure) askMembers(
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	calls := make(chan struct{}, censusCalls)
-	for _, m := range d.membership.Members() {
-		if m.ID == d.self || !chosen(m.ID) {
+	for _, m := range d.cfg.Membership.Members() {
+		if m.ID == d.cfg.Self || !chosen(m.ID) {
 			continue
 		}
 		calls <- struct{}{}
 		wg.Go(func() {
-			b, err := peer.Call[[]byte](ctx, d.network.Client(), m.ID, path, request, maxBytes)
+			b, err := peer.Call[[]byte](ctx, d.cfg.Network.Client(), m.ID, path, request, maxBytes)
 			mu.Lock()
 			defer mu.Unlock()
 			if <-calls; err == nil {
@@ -110,14 +110,14 @@ func (d *Departure) askMembers(
 func (d *Departure) leaveCensus(ctx context.Context, lim *limiter.Limiter, heir string) {
 	ctx, cancel := context.WithTimeout(ctx, censusTimeout)
 	defer cancel()
-	if _, err := peer.Call[struct{}](ctx, d.network.Client(), heir, pathLastCensus, lim.Census(), peer.MaxSmallBody); err != nil {
-		d.log.Info("token buckets not handed over", "to", heir, "error", err)
+	if _, err := peer.Call[struct{}](ctx, d.cfg.Network.Client(), heir, pathLastCensus, lim.Census(), peer.MaxSmallBody); err != nil {
+		d.cfg.Log.Info("token buckets not handed over", "to", heir, "error", err)
 	}
 }
 
 func (d *Departure) registerCensus(s *peer.Server) {
 	peer.Handle(s, pathCensus, peer.Members, peer.MaxSmallBody, func(context.Context, string, struct{}) ([]byte, error) {
-		if lim := d.limiter(); lim != nil {
+		if lim := d.cfg.Limiter(); lim != nil {
 			return lim.Census(), nil
 		}
 		return nil, state.ErrUnavailable
@@ -125,7 +125,7 @@ func (d *Departure) registerCensus(s *peer.Server) {
 	peer.Handle(s, pathSwitched, peer.Members, peer.MaxSmallBody, func(ctx context.Context, _ string, index uint64) ([]byte, error) {
 		ctx, cancel := context.WithTimeout(ctx, switchTimeout)
 		defer cancel()
-		for lim := d.limiter(); lim != nil; {
+		for lim := d.cfg.Limiter(); lim != nil; {
 			if summary := lim.Switched(index); summary != nil {
 				return summary, nil
 			}
@@ -136,7 +136,7 @@ func (d *Departure) registerCensus(s *peer.Server) {
 		return nil, state.ErrUnavailable
 	})
 	peer.Handle(s, pathLastCensus, peer.Members, maxCensusBody, func(_ context.Context, caller string, b []byte) (struct{}, error) {
-		if lim := d.limiter(); lim != nil {
+		if lim := d.cfg.Limiter(); lim != nil {
 			return struct{}{}, lim.StoreCensus(caller, b)
 		}
 		return struct{}{}, state.ErrUnavailable

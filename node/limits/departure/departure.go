@@ -71,19 +71,7 @@ type Config struct {
 
 // Departure lets this node leave the cluster, asks others to leave, and takes over their shares. It is safe for concurrent use.
 type Departure struct {
-	self        string
-	log         *slog.Logger
-	clock       func() time.Time
-	data        *datadir.Dir
-	fsm         *raftfsm.FSM
-	network     *peer.Network
-	gossip      *gossip.Gossip
-	replica     *consensus.Replica
-	membership  *membership.Membership
-	heir        *Heir
-	limiter     func() *limiter.Limiter
-	draining    func() bool
-	stopServing func(context.Context) error
+	cfg Config
 
 	leaving leaving
 	drained atomic.Bool // finishRequests has returned
@@ -91,10 +79,7 @@ type Departure struct {
 
 // New returns the departure of a node that is not leaving. It starts nothing.
 func New(c Config) *Departure {
-	d := &Departure{
-		self: c.Self, log: c.Log, clock: c.Clock, data: c.Data, fsm: c.FSM, network: c.Network, gossip: c.Gossip, replica: c.Replica,
-		membership: c.Membership, heir: c.Heir, limiter: c.Limiter, draining: c.Draining, stopServing: c.StopServing,
-	}
+	d := &Departure{cfg: c}
 	d.leaving.start = make(chan leaveRequest, 1)
 	return d
 }
@@ -167,15 +152,15 @@ func (d *Departure) Begun() bool { return d.leaving.begun() }
 
 // startLeaving starts the departure unless it has begun. After an error, nothing has changed.
 func (d *Departure) startLeaving(ctx context.Context, req leaveRequest) error {
-	lim := d.limiter()
-	if d.replica.Running() == nil || lim == nil {
+	lim := d.cfg.Limiter()
+	if d.cfg.Replica.Running() == nil || lim == nil {
 		return state.ErrUnavailable
 	}
 	if !d.leaving.begin() {
 		return nil
 	}
 	if !lim.Leaving() {
-		err := d.membership.AskRemoval(ctx, membership.RemoveRequest{NodeID: d.self, Check: true, Force: req.Force, By: req.By})
+		err := d.cfg.Membership.AskRemoval(ctx, membership.RemoveRequest{NodeID: d.cfg.Self, Check: true, Force: req.Force, By: req.By})
 		if err != nil {
 			d.leaving.end(err)
 			return err
@@ -194,31 +179,31 @@ func (d *Departure) AwaitLeave(ctx context.Context) (left bool) {
 		case <-ctx.Done():
 			return false
 		}
-		d.log.Info("leaving the cluster", "asked_by", req.By)
-		heir, err := d.leave(ctx, d.limiter(), req)
+		d.cfg.Log.Info("leaving the cluster", "asked_by", req.By)
+		heir, err := d.leave(ctx, d.cfg.Limiter(), req)
 		d.leaving.end(err)
 		if err != nil {
 			if ctx.Err() == nil {
-				d.log.Error("could not leave", "error", err)
+				d.cfg.Log.Error("could not leave", "error", err)
 			}
 			continue
 		}
-		d.log.Info("left the cluster", "heir", heir)
+		d.cfg.Log.Info("left the cluster", "heir", heir)
 		return true
 	}
 }
 
 // Resume continues the departure of an earlier process. Call it if the limiter reports that the node is leaving.
 func (d *Departure) Resume(ctx context.Context) {
-	if err := d.startLeaving(ctx, leaveRequest{By: d.self}); err != nil && ctx.Err() == nil {
-		d.log.Error("could not go on leaving", "error", err)
+	if err := d.startLeaving(ctx, leaveRequest{By: d.cfg.Self}); err != nil && ctx.Err() == nil {
+		d.cfg.Log.Error("could not go on leaving", "error", err)
 	}
 }
 
 // finishRequests stops serving, and waits for the running requests.
 func (d *Departure) finishRequests(ctx context.Context) {
-	if err := d.stopServing(ctx); err != nil {
-		d.log.Info("requests not finished in time", "error", err)
+	if err := d.cfg.StopServing(ctx); err != nil {
+		d.cfg.Log.Info("requests not finished in time", "error", err)
 	}
 	d.drained.Store(true)
 }
@@ -226,8 +211,8 @@ func (d *Departure) finishRequests(ctx context.Context) {
 // leave does steps 2 to 6 of the package comment. It gives up only if ctx ends or left.json cannot be written.
 func (d *Departure) leave(ctx context.Context, lim *limiter.Limiter, req leaveRequest) (heir string, err error) {
 	resumed := lim.Leaving()
-	if resumed && d.membership.IsRemoved(ctx) { // the cluster would take no last counts, however long this node tried
-		heir = d.membership.HeirOf(d.self)
+	if resumed && d.cfg.Membership.IsRemoved(ctx) { // the cluster would take no last counts, however long this node tried
+		heir = d.cfg.Membership.HeirOf(d.cfg.Self)
 		return heir, d.markLeft(heir)
 	}
 	d.finishRequests(ctx)
@@ -236,15 +221,15 @@ func (d *Departure) leave(ctx context.Context, lim *limiter.Limiter, req leaveRe
 		if err == nil {
 			break
 		}
-		d.log.Error("leaving cannot be written down", "error", err)
+		d.cfg.Log.Error("leaving cannot be written down", "error", err)
 		if !wait.Pause(ctx, time.Second) {
 			return "", context.Cause(ctx)
 		}
 	}
 	// If the earlier process died after the removal, steps 4 and 5 are over, and the members would refuse the calls.
-	if !resumed || !d.membership.IsRemoved(ctx) {
+	if !resumed || !d.cfg.Membership.IsRemoved(ctx) {
 		if heir, err = d.bequeath(ctx, lim, req.By); err != nil {
-			d.log.Warn("no heir: this node's share stands idle until the windows end", "error", err)
+			d.cfg.Log.Warn("no heir: this node's share stands idle until the windows end", "error", err)
 		}
 		d.FindStandIn(ctx) // for the stopped nodes whose shares this node holds
 		if err := d.removeSelf(ctx, req); err != nil {
@@ -256,11 +241,11 @@ func (d *Departure) leave(ctx context.Context, lim *limiter.Limiter, req leaveRe
 
 // markLeft is step 6 of the package comment.
 func (d *Departure) markLeft(heir string) error {
-	if err := d.data.SetLeft(heir, d.clock()); err != nil {
+	if err := d.cfg.Data.SetLeft(heir, d.cfg.Clock()); err != nil {
 		return err
 	}
-	if err := d.gossip.Leave(); err != nil {
-		d.log.Info("gossip not left", "error", err)
+	if err := d.cfg.Gossip.Leave(); err != nil {
+		d.cfg.Log.Info("gossip not left", "error", err)
 	}
 	return nil
 }
@@ -271,13 +256,13 @@ func (d *Departure) bequeath(ctx context.Context, lim *limiter.Limiter, by strin
 	defer cancel()
 	var last error
 	for {
-		if heir := d.membership.HeirOf(d.self); heir != "" {
+		if heir := d.cfg.Membership.HeirOf(d.cfg.Self); heir != "" {
 			return heir, nil
 		}
 		// No client can use this node's shares meanwhile, so members that are probably down come last.
 		var alive, lost []string
-		for _, id := range d.heirs(d.self) {
-			if d.gossip.IsAlive(id) {
+		for _, id := range d.heirs(d.cfg.Self) {
+			if d.cfg.Gossip.IsAlive(id) {
 				alive = append(alive, id)
 			} else {
 				lost = append(lost, id)
@@ -287,13 +272,13 @@ func (d *Departure) bequeath(ctx context.Context, lim *limiter.Limiter, by strin
 			if last = d.bequeathTo(ctx, lim, candidate, by); last == nil {
 				return candidate, nil
 			}
-			d.log.Info("not handed over", "to", candidate, "error", last)
-			if heir := d.membership.HeirOf(d.self); heir != "" || ctx.Err() != nil {
+			d.cfg.Log.Info("not handed over", "to", candidate, "error", last)
+			if heir := d.cfg.Membership.HeirOf(d.cfg.Self); heir != "" || ctx.Err() != nil {
 				break
 			}
 		}
 		if !wait.Pause(ctx, leavePause) {
-			if heir := d.membership.HeirOf(d.self); heir != "" {
+			if heir := d.cfg.Membership.HeirOf(d.cfg.Self); heir != "" {
 				return heir, nil
 			}
 			return "", errors.Join(context.Cause(ctx), last)
@@ -304,13 +289,13 @@ func (d *Departure) bequeath(ctx context.Context, lim *limiter.Limiter, by strin
 // heirs returns the candidates for a node's shares, best first. The members in the newest roster come first, and of those the
 // one that holds least, so that shares stay spread.
 func (d *Departure) heirs(leaver string) []string {
-	limits := d.fsm.Limiter()
+	limits := d.cfg.FSM.Limiter()
 	var roster []string
 	if l := len(limits.Rosters); l > 0 {
 		roster = limits.Rosters[l-1].Nodes
 	}
 	var in, out []string
-	for _, m := range d.membership.Members() {
+	for _, m := range d.cfg.Membership.Members() {
 		switch {
 		case m.ID == leaver || shares.HasLeft(&limits, m.ID):
 		case slices.Contains(roster, m.ID):
@@ -324,7 +309,7 @@ func (d *Departure) heirs(leaver string) []string {
 
 // bequeathTo hands the list to one heir and commits the leave.
 func (d *Departure) bequeathTo(ctx context.Context, lim *limiter.Limiter, heir, by string) error {
-	path := filepath.Join(d.heir.dir, "own")
+	path := filepath.Join(d.cfg.Heir.dir, "own")
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR|os.O_TRUNC, 0o600)
 	if err != nil {
 		return fmt.Errorf("write list: %w", err)
@@ -341,10 +326,10 @@ func (d *Departure) bequeathTo(ctx context.Context, lim *limiter.Limiter, heir, 
 		return err
 	}
 	d.leaveCensus(ctx, lim, heir)
-	now := d.clock()
-	result, err := d.replica.Propose(ctx, consensus.NewRequestID(), state.Leave{
-		Leaver: d.self, Heir: heir, List: q.List[:], Mark: q.MarkMillis, Applied: q.Applied,
-		Audit: []state.AuditEvent{membership.OperatorEvent("cluster.node_left", d.self, now, "heir", heir, "asked_by", by)},
+	now := d.cfg.Clock()
+	result, err := d.cfg.Replica.Propose(ctx, consensus.NewRequestID(), state.Leave{
+		Leaver: d.cfg.Self, Heir: heir, List: q.List[:], Mark: q.MarkMillis, Applied: q.Applied,
+		Audit: []state.AuditEvent{membership.OperatorEvent("cluster.node_left", d.cfg.Self, now, "heir", heir, "asked_by", by)},
 	})
 	if err != nil {
 		return fmt.Errorf("commit leave: %w", err)
@@ -368,7 +353,7 @@ func (d *Departure) sendBequest(ctx context.Context, heir string, q limiter.Bequ
 		reply, err := func() (bequestReply, error) {
 			ctx, cancel := context.WithTimeout(ctx, peer.ServerTimeout)
 			defer cancel()
-			return callBequest(ctx, d.network.Client(), heir, part)
+			return callBequest(ctx, d.cfg.Network.Client(), heir, part)
 		}()
 		var refused *peer.RefusedError
 		switch {
@@ -399,25 +384,25 @@ func (d *Departure) sendBequest(ctx context.Context, heir string, q limiter.Bequ
 // no longer serve.
 func (d *Departure) removeSelf(ctx context.Context, req leaveRequest) error {
 	for {
-		if k := d.replica.Running(); k != nil && k.Leads() {
+		if k := d.cfg.Replica.Running(); k != nil && k.Leads() {
 			try, cancel := context.WithTimeout(ctx, 5*time.Second)
-			if err := d.membership.TransferLeadership(try, "", peer.SpaceLow); err != nil {
-				d.log.Info("leadership not handed over", "error", err)
+			if err := d.cfg.Membership.TransferLeadership(try, "", peer.SpaceLow); err != nil {
+				d.cfg.Log.Info("leadership not handed over", "error", err)
 			}
 			cancel()
 		}
 		err := func() error {
 			ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
 			defer cancel()
-			return d.membership.AskRemoval(ctx, membership.RemoveRequest{NodeID: d.self, Force: req.Force, By: req.By, Left: true})
+			return d.cfg.Membership.AskRemoval(ctx, membership.RemoveRequest{NodeID: d.cfg.Self, Force: req.Force, By: req.By, Left: true})
 		}()
-		if err == nil || d.membership.IsRemoved(ctx) {
+		if err == nil || d.cfg.Membership.IsRemoved(ctx) {
 			return nil
 		}
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		d.log.Info("not removed from the configuration yet", "error", err)
+		d.cfg.Log.Info("not removed from the configuration yet", "error", err)
 		if !wait.Pause(ctx, leavePause) {
 			return context.Cause(ctx)
 		}
@@ -427,7 +412,7 @@ func (d *Departure) removeSelf(ctx context.Context, req leaveRequest) error {
 func (d *Departure) commit(ctx context.Context, cmd state.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
 	defer cancel()
-	result, err := d.replica.Propose(ctx, consensus.NewRequestID(), cmd)
+	result, err := d.cfg.Replica.Propose(ctx, consensus.NewRequestID(), cmd)
 	if err == nil && result.Refused != "" {
 		return &state.Refusal{Code: result.Refused}
 	}

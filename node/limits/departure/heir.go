@@ -92,11 +92,11 @@ func (h *Heir) take(leaver string, part bequestPart) (bequestReply, error) {
 }
 
 func (d *Departure) serveBequest(_ context.Context, caller string, part bequestPart) (bequestReply, error) {
-	if d.limiter() == nil {
+	if d.cfg.Limiter() == nil {
 		return bequestReply{}, state.ErrUnavailable
 	}
-	if d.draining() {
+	if d.cfg.Draining() {
 		return bequestReply{}, &peer.RefusedError{Reason: "this node is stopping too"}
 	}
-	return d.heir.take(caller, part)
+	return d.cfg.Heir.take(caller, part)
 }

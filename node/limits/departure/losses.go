@@ -38,7 +38,7 @@ type heardRequest struct {
 // tellLimiter must pass the current state to lim. A limiter that lags would hide a loss until the state changes again.
 func (d *Departure) KeepLosses(ctx context.Context, lim *limiter.Limiter, tellLimiter func()) {
 	// After a power cut, the state may lack a leave that made this node an heir. See reportLosses for why that matters.
-	for d.replica.UpToDate(ctx) != nil {
+	for d.cfg.Replica.UpToDate(ctx) != nil {
 		if !wait.Pause(ctx, lossPause) {
 			return
 		}
@@ -59,7 +59,7 @@ func (d *Departure) KeepLosses(ctx context.Context, lim *limiter.Limiter, tellLi
 			d.learnSpending(ctx, lim, losses, learned)
 			err = errors.Join(err, d.reportLosses(ctx, losses))
 			if err != nil && !failing && ctx.Err() == nil {
-				d.log.Info("lost shares are not reported yet", "error", err)
+				d.cfg.Log.Info("lost shares are not reported yet", "error", err)
 			}
 			failing = err != nil
 		}
@@ -81,13 +81,13 @@ func (d *Departure) learnSpending(ctx context.Context, lim *limiter.Limiter, los
 		}
 		learned[loss.Node] = at
 		ask := heardRequest{Node: loss.Node, Incarnation: lim.Incarnation()}
-		d.askMembers(ctx, pathHeard, ask, maxShares, d.gossip.IsAlive, func(_ string, heard []byte) { lim.Learn(loss.Node, heard) })
+		d.askMembers(ctx, pathHeard, ask, maxShares, d.cfg.Gossip.IsAlive, func(_ string, heard []byte) { lim.Learn(loss.Node, heard) })
 	}
 }
 
 func (d *Departure) registerLosses(s *peer.Server) {
 	peer.Handle(s, pathHeard, peer.Members, peer.MaxSmallBody, func(_ context.Context, _ string, ask heardRequest) ([]byte, error) {
-		if lim := d.limiter(); lim != nil {
+		if lim := d.cfg.Limiter(); lim != nil {
 			return lim.HeardOf(ask.Node, ask.Incarnation, maxShares/2), nil
 		}
 		return nil, state.ErrUnavailable
@@ -97,7 +97,7 @@ func (d *Departure) registerLosses(s *peer.Server) {
 // changes returns a channel that signals changes of the cluster's state.
 func (d *Departure) changes() (_ <-chan struct{}, cancel func()) {
 	changed := make(chan struct{}, 1)
-	return changed, d.fsm.Subscribe(func() {
+	return changed, d.cfg.FSM.Subscribe(func() {
 		select {
 		case changed <- struct{}{}:
 		default:
@@ -128,25 +128,25 @@ func (d *Departure) reportLosses(ctx context.Context, losses []limiter.Loss) err
 // adoptRemoved makes this node the heir of each removed node that has none, if it is the best candidate that runs. The heir gets no
 // list of what was spent, so it cannot use the share in open windows until an operator restores it.
 func (d *Departure) adoptRemoved(ctx context.Context) error {
-	nodes, err := d.fsm.Nodes()
+	nodes, err := d.cfg.FSM.Nodes()
 	if err != nil {
 		return fmt.Errorf("read nodes: %w", err)
 	}
 	for _, node := range nodes {
-		if node.RemovedAt == 0 || d.clock().Sub(time.UnixMilli(node.RemovedAt)) > longestRate {
+		if node.RemovedAt == 0 || d.cfg.Clock().Sub(time.UnixMilli(node.RemovedAt)) > longestRate {
 			continue
 		}
-		limits := d.fsm.Limiter()
+		limits := d.cfg.FSM.Limiter()
 		mark, holds := lastActed(&limits, node.ID)
 		if !holds || shares.HasLeft(&limits, node.ID) {
 			continue
 		}
 		heirs := d.heirs(node.ID)
-		if i := slices.IndexFunc(heirs, func(id string) bool { return id == d.self || d.gossip.IsAlive(id) }); i < 0 || heirs[i] != d.self {
+		if i := slices.IndexFunc(heirs, func(id string) bool { return id == d.cfg.Self || d.cfg.Gossip.IsAlive(id) }); i < 0 || heirs[i] != d.cfg.Self {
 			continue
 		}
-		leave := state.Leave{Leaver: node.ID, Heir: d.self, List: make([]byte, 32), Mark: mark, Applied: d.fsm.AppliedIndex()}
-		if err := d.commit(ctx, leave); err != nil && d.membership.HeirOf(node.ID) == "" {
+		leave := state.Leave{Leaver: node.ID, Heir: d.cfg.Self, List: make([]byte, 32), Mark: mark, Applied: d.cfg.FSM.AppliedIndex()}
+		if err := d.commit(ctx, leave); err != nil && d.cfg.Membership.HeirOf(node.ID) == "" {
 			return fmt.Errorf("commit leave: %w", err)
 		}
 	}

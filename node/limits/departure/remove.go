@@ -33,29 +33,29 @@ func (d *Departure) RemoveNode(ctx context.Context, by operator.Operator, in adm
 	if in.Node == "" {
 		return adminapi.RemovedNode{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "node is missing")
 	}
-	target, err := d.membership.MemberNamed(in.Node)
+	target, err := d.cfg.Membership.MemberNamed(in.Node)
 	if err != nil {
 		return adminapi.RemovedNode{}, err
 	}
 	answer := adminapi.RemovedNode{Node: target.ID}
-	if d.membership.AskPatiently(ctx, target).Err == nil {
+	if d.cfg.Membership.AskPatiently(ctx, target).Err == nil {
 		err := d.haveLeave(ctx, by, target.ID, in.Force)
 		if err == nil {
-			answer.Heir = d.membership.HeirOf(target.ID)
+			answer.Heir = d.cfg.Membership.HeirOf(target.ID)
 			return answer, nil
 		}
 		if !in.Force || isStillDraining(err) {
 			return adminapi.RemovedNode{}, err
 		}
-		d.log.Warn("node does not leave by itself and is removed", "removed", target.ID, "error", err)
+		d.cfg.Log.Warn("node does not leave by itself and is removed", "removed", target.ID, "error", err)
 	}
-	if lim := d.limiter(); lim != nil && lim.Quotas() != nil {
+	if lim := d.cfg.Limiter(); lim != nil && lim.Quotas() != nil {
 		if h := lim.Quotas().Book().Holder(target.ID); h != nil {
 			answer.LostAllowances = h.Allowances
 		}
 	}
-	answer.Heir = d.membership.HeirOf(target.ID) // an heir that comes after the removal gets no counts
-	err = d.membership.AskRemoval(ctx, membership.RemoveRequest{NodeID: target.ID, Force: in.Force, By: d.membership.AskedBy(by)})
+	answer.Heir = d.cfg.Membership.HeirOf(target.ID) // an heir that comes after the removal gets no counts
+	err = d.cfg.Membership.AskRemoval(ctx, membership.RemoveRequest{NodeID: target.ID, Force: in.Force, By: d.cfg.Membership.AskedBy(by)})
 	if err != nil {
 		return adminapi.RemovedNode{}, err
 	}
@@ -64,36 +64,36 @@ func (d *Departure) RemoveNode(ctx context.Context, by operator.Operator, in adm
 
 // haveLeave tells a node to leave and waits until it has.
 func (d *Departure) haveLeave(ctx context.Context, by operator.Operator, id string, force bool) error {
-	req := leaveRequest{By: d.membership.AskedBy(by), Force: force}
+	req := leaveRequest{By: d.cfg.Membership.AskedBy(by), Force: force}
 	late := fmt.Errorf("the node has not left after %s; it keeps trying", removeTimeout)
 	ctx, cancel := context.WithTimeoutCause(ctx, removeTimeout, late)
 	defer cancel()
-	due := d.clock().Add(drainPatience)
-	if id == d.self {
+	due := d.cfg.Clock().Add(drainPatience)
+	if id == d.cfg.Self {
 		if err := d.startLeaving(ctx, req); err != nil {
 			return err
 		}
 		for d.checkDrained() != nil && wait.Pause(ctx, membership.RemovePoll) {
-			if d.clock().After(due) {
+			if d.cfg.Clock().After(due) {
 				return &peer.RefusedError{Reason: stillDraining}
 			}
 		}
 		return d.leaving.wait(ctx)
 	}
-	if err := d.network.Client().Post(ctx, id, pathLeave, req); err != nil {
+	if err := d.cfg.Network.Client().Post(ctx, id, pathLeave, req); err != nil {
 		return err
 	}
 	for silent := 0; ; {
-		if !slices.ContainsFunc(d.membership.Members(), func(m datadir.Member) bool { return m.ID == id }) {
+		if !slices.ContainsFunc(d.cfg.Membership.Members(), func(m datadir.Member) bool { return m.ID == id }) {
 			return nil
 		}
-		if !d.membership.Answers(ctx, id) {
+		if !d.cfg.Membership.Answers(ctx, id) {
 			silent++
 		} else {
 			silent = 0
 		}
-		if silent == 0 && d.clock().After(due) {
-			err := d.network.Client().Post(ctx, id, pathDrained, struct{}{}) // older versions do not know this call
+		if silent == 0 && d.cfg.Clock().After(due) {
+			err := d.cfg.Network.Client().Post(ctx, id, pathDrained, struct{}{}) // older versions do not know this call
 			if isStillDraining(err) {
 				return err
 			}

@@ -48,8 +48,8 @@ var errStopping = &peer.RefusedError{Reason: "this node is stopping too"}
 // FindStandIn gives this node's shares to another member, together with those that it holds as a stand-in. Call it
 // when the node has stopped serving. If it fails, the node's shares stay unused while it is down.
 func (d *Departure) FindStandIn(ctx context.Context) {
-	lim := d.limiter()
-	if lim == nil || d.replica.LeaderID() == "" || !d.majorityStays() {
+	lim := d.cfg.Limiter()
+	if lim == nil || d.cfg.Replica.LeaderID() == "" || !d.majorityStays() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, standInTimeout)
@@ -61,21 +61,21 @@ func (d *Departure) FindStandIn(ctx context.Context) {
 	s := lim.StandIns()
 	long, err := s.Check()
 	if err == nil {
-		until := d.clock().UnixMilli() + shares.StandInMillis
-		in := state.StandIn{Node: d.self, Incarnation: lim.Incarnation(), Holder: holder, UntilMillis: until, Long: long}
+		until := d.cfg.Clock().UnixMilli() + shares.StandInMillis
+		in := state.StandIn{Node: d.cfg.Self, Incarnation: lim.Incarnation(), Holder: holder, UntilMillis: until, Long: long}
 		err = d.move(ctx, s, state.SetStandIn{StandIn: in}, func() ([]byte, error) { return s.Give(limiter.StandIn(in)) })
 	}
 	if err != nil && !lim.Leaving() {
-		d.log.Info("no stand-in: this node's shares stay unused while it is down", "error", err)
+		d.cfg.Log.Info("no stand-in: this node's shares stay unused while it is down", "error", err)
 	}
-	for _, in := range d.fsm.Limiter().StandIns {
-		if in.Holder != d.self || !s.Holds(in.Node) {
+	for _, in := range d.cfg.FSM.Limiter().StandIns {
+		if in.Holder != d.cfg.Self || !s.Holds(in.Node) {
 			continue
 		}
 		in.Holder = holder
-		err := d.move(ctx, s, state.SetStandIn{StandIn: in, Previous: d.self}, func() ([]byte, error) { return s.PassOn(in.Node), nil })
+		err := d.move(ctx, s, state.SetStandIn{StandIn: in, Previous: d.cfg.Self}, func() ([]byte, error) { return s.PassOn(in.Node), nil })
 		if err != nil {
-			d.log.Info("a stopped node's shares are not passed on", "node", in.Node, "error", err)
+			d.cfg.Log.Info("a stopped node's shares are not passed on", "node", in.Node, "error", err)
 		}
 	}
 }
@@ -84,10 +84,10 @@ func (d *Departure) FindStandIn(ctx context.Context) {
 // shares are better kept in its own files.
 func (d *Departure) majorityStays() bool {
 	voters, staying := 0, 0
-	for _, m := range d.membership.Members() {
+	for _, m := range d.cfg.Membership.Members() {
 		if m.Voter {
 			voters++
-			if m.ID != d.self && d.gossip.IsAlive(m.ID) {
+			if m.ID != d.cfg.Self && d.cfg.Gossip.IsAlive(m.ID) {
 				staying++
 			}
 		}
@@ -99,17 +99,17 @@ func (d *Departure) majorityStays() bool {
 // for fewer nodes.
 func (d *Departure) willingMember(ctx context.Context) string {
 	load := map[string]int{}
-	for _, in := range d.fsm.Limiter().StandIns {
+	for _, in := range d.cfg.FSM.Limiter().StandIns {
 		load[in.Holder]++
 	}
-	candidates := d.heirs(d.self)
+	candidates := d.heirs(d.cfg.Self)
 	slices.SortStableFunc(candidates, func(a, b string) int { return load[a] - load[b] })
 	for _, id := range candidates {
-		if !d.gossip.IsAlive(id) {
+		if !d.cfg.Gossip.IsAlive(id) {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(ctx, askTimeout)
-		_, err := peer.Call[struct{}](ctx, d.network.Client(), id, pathStandInAsk, d.fsm.AppliedIndex(), peer.MaxSmallBody)
+		_, err := peer.Call[struct{}](ctx, d.cfg.Network.Client(), id, pathStandInAsk, d.cfg.FSM.AppliedIndex(), peer.MaxSmallBody)
 		if cancel(); err == nil {
 			return id
 		}
@@ -123,24 +123,24 @@ func (d *Departure) move(ctx context.Context, s *limiter.StandIns, c state.SetSt
 		return fmt.Errorf("commit stand-in: %w", err)
 	}
 	// Peers that do not know the entry would not find the shares. They learn of it at about the same time as the holder.
-	for limits := d.fsm.Limiter(); shares.StandInFor(&limits, c.StandIn.Node) != c.StandIn; limits = d.fsm.Limiter() {
+	for limits := d.cfg.FSM.Limiter(); shares.StandInFor(&limits, c.StandIn.Node) != c.StandIn; limits = d.cfg.FSM.Limiter() {
 		if !wait.Pause(ctx, takeBackPause) {
 			return context.Cause(ctx)
 		}
 	}
-	if _, err := peer.Call[struct{}](ctx, d.network.Client(), c.StandIn.Holder, pathStandInAsk, d.fsm.AppliedIndex(), peer.MaxSmallBody); err != nil {
+	if _, err := peer.Call[struct{}](ctx, d.cfg.Network.Client(), c.StandIn.Holder, pathStandInAsk, d.cfg.FSM.AppliedIndex(), peer.MaxSmallBody); err != nil {
 		return err
 	}
 	data, err := give()
 	if err != nil || data == nil {
 		return err
 	}
-	_, err = peer.Call[struct{}](ctx, d.network.Client(), c.StandIn.Holder, pathStandInHold, data, peer.MaxSmallBody)
+	_, err = peer.Call[struct{}](ctx, d.cfg.Network.Client(), c.StandIn.Holder, pathStandInHold, data, peer.MaxSmallBody)
 	if refused := (*peer.RefusedError)(nil); errors.As(err, &refused) || errors.Is(err, peer.ErrNotSent) {
 		return errors.Join(err, s.Keep(c.StandIn.Node, data))
 	}
 	if err == nil {
-		d.log.Info("shares given to a stand-in", "node", c.StandIn.Node, "stand_in", c.StandIn.Holder, "bytes", len(data))
+		d.cfg.Log.Info("shares given to a stand-in", "node", c.StandIn.Node, "stand_in", c.StandIn.Holder, "bytes", len(data))
 	}
 	return err
 }
@@ -156,22 +156,22 @@ func (d *Departure) KeepStandIns(ctx context.Context, lim *limiter.Limiter) {
 	}
 	for emptySince := map[state.StandIn]time.Time{}; ctx.Err() == nil; {
 		empty := map[state.StandIn]time.Time{}
-		for _, in := range d.fsm.Limiter().StandIns {
+		for _, in := range d.cfg.FSM.Limiter().StandIns {
 			end := state.SetStandIn{StandIn: state.StandIn{Node: in.Node, Incarnation: in.Incarnation}}
 			switch {
-			case in.Holder != "" && in.Node == d.self && in.Incarnation < lim.Incarnation():
-			case in.Holder == d.self && !s.Holds(in.Node):
+			case in.Holder != "" && in.Node == d.cfg.Self && in.Incarnation < lim.Incarnation():
+			case in.Holder == d.cfg.Self && !s.Holds(in.Node):
 				if empty[in] = emptySince[in]; empty[in].IsZero() {
 					empty[in] = time.Now()
 				}
-				if end.Previous = d.self; time.Since(empty[in]) < emptyTimeout {
+				if end.Previous = d.cfg.Self; time.Since(empty[in]) < emptyTimeout {
 					continue
 				}
 			default:
 				continue
 			}
 			if err := d.commit(ctx, end); err != nil {
-				d.log.Debug("stand-in not ended yet", "node", in.Node, "error", err)
+				d.cfg.Log.Debug("stand-in not ended yet", "node", in.Node, "error", err)
 			}
 		}
 		emptySince = empty
@@ -193,20 +193,20 @@ func (d *Departure) takeBack(ctx context.Context, s *limiter.StandIns) {
 	if data == nil && ctx.Err() != nil {
 		return // the next process may still get them
 	}
-	if data == nil && !kept && d.replica.LeaderID() != "" {
+	if data == nil && !kept && d.cfg.Replica.LeaderID() != "" {
 		d.recoverLent(ctx, s)
 	}
 	if err = errors.Join(err, s.TakeBack(data)); err != nil || data == nil && !kept {
-		d.log.Info("this node's shares did not come back from a stand-in", "long_windows_lost", s.Awaited() != 0, "error", err)
+		d.cfg.Log.Info("this node's shares did not come back from a stand-in", "long_windows_lost", s.Awaited() != 0, "error", err)
 	}
 }
 
 // recoverLent asks the members for the records of a stand-in that has not returned this node's shares of long windows.
 func (d *Departure) recoverLent(ctx context.Context, s *limiter.StandIns) {
 	if incarnation := s.Awaited(); incarnation != 0 {
-		d.askMembers(ctx, pathStandInLent, incarnation, maxShares, d.gossip.IsAlive, func(holder string, lent []byte) {
+		d.askMembers(ctx, pathStandInLent, incarnation, maxShares, d.cfg.Gossip.IsAlive, func(holder string, lent []byte) {
 			if s.Recover(lent) {
-				d.log.Info("shares of long windows recovered from a stand-in's records", "stand_in", holder)
+				d.cfg.Log.Info("shares of long windows recovered from a stand-in's records", "stand_in", holder)
 			}
 		})
 	}
@@ -215,23 +215,23 @@ func (d *Departure) recoverLent(ctx context.Context, s *limiter.StandIns) {
 // fetchShares asks this node's stand-in to release the shares. It returns nil if no stand-in has them, or none answers in time.
 func (d *Departure) fetchShares(ctx context.Context) (data []byte, err error) {
 	for deadline := time.Now().Add(takeBackTimeout); time.Now().Before(deadline); {
-		_, caughtUp := d.replica.Freshness().Age(time.Now())
-		limits := d.fsm.Limiter()
-		holder := shares.StandInFor(&limits, d.self).Holder
+		_, caughtUp := d.cfg.Replica.Freshness().Age(time.Now())
+		limits := d.cfg.FSM.Limiter()
+		holder := shares.StandInFor(&limits, d.cfg.Self).Holder
 		// The stand-in goes on until this node can take its place: with a leader, the current state, a horizon and gossip.
 		switch {
-		case d.replica.Leaderless() && d.replica.Resumed():
+		case d.cfg.Replica.Leaderless() && d.cfg.Replica.Resumed():
 			return nil, nil // this node must serve now
 		case !caughtUp:
 			// The node serves nothing yet, so waiting costs nothing. A leader can need many seconds to find it at a new address.
 			deadline = time.Now().Add(takeBackTimeout)
-		case d.replica.LeaderID() == "":
-		case limits.Horizon <= d.clock().UnixMilli():
+		case d.cfg.Replica.LeaderID() == "":
+		case limits.Horizon <= d.cfg.Clock().UnixMilli():
 		case holder == "":
 			return nil, nil
-		case d.gossip.IsAlive(holder):
+		case d.cfg.Gossip.IsAlive(holder):
 			try, cancel := context.WithTimeout(ctx, takeBackTimeout)
-			data, err = peer.Call[[]byte](try, d.network.Client(), holder, pathStandInRelease, struct{}{}, maxShares)
+			data, err = peer.Call[[]byte](try, d.cfg.Network.Client(), holder, pathStandInRelease, struct{}{}, maxShares)
 			if cancel(); err == nil {
 				return data, nil
 			}
@@ -245,13 +245,13 @@ func (d *Departure) fetchShares(ctx context.Context) (data []byte, err error) {
 
 func (d *Departure) registerStandIn(s *peer.Server) {
 	peer.HandlePost(s, pathStandInAsk, peer.Members, func(ctx context.Context, _ string, index uint64) error {
-		if lim := d.limiter(); lim == nil || d.draining() || lim.StandIns().Away() {
+		if lim := d.cfg.Limiter(); lim == nil || d.cfg.Draining() || lim.StandIns().Away() {
 			return errStopping
 		}
-		return d.fsm.WaitApplied(ctx, index)
+		return d.cfg.FSM.WaitApplied(ctx, index)
 	})
 	peer.Handle(s, pathStandInHold, peer.Members, maxShares, func(_ context.Context, _ string, data []byte) (struct{}, error) {
-		lim := d.limiter()
+		lim := d.cfg.Limiter()
 		if lim == nil {
 			return struct{}{}, errStopping
 		}
@@ -261,13 +261,13 @@ func (d *Departure) registerStandIn(s *peer.Server) {
 		return struct{}{}, nil
 	})
 	peer.Handle(s, pathStandInRelease, peer.Members, peer.MaxSmallBody, func(_ context.Context, caller string, _ struct{}) ([]byte, error) {
-		if lim := d.limiter(); lim != nil {
+		if lim := d.cfg.Limiter(); lim != nil {
 			return lim.StandIns().Release(caller), nil
 		}
 		return nil, state.ErrUnavailable
 	})
 	peer.Handle(s, pathStandInLent, peer.Members, peer.MaxSmallBody, func(_ context.Context, caller string, incarnation uint64) ([]byte, error) {
-		if lim := d.limiter(); lim != nil {
+		if lim := d.cfg.Limiter(); lim != nil {
 			return lim.StandIns().Lent(caller, incarnation), nil
 		}
 		return nil, state.ErrUnavailable

@@ -33,26 +33,26 @@ func (d *Departure) LeaveOnStop(ctx context.Context, deadline time.Time, window 
 	if d.Begun() {
 		return d.leaving.wait(ctx) == nil
 	}
-	lim, voted := d.limiter(), d.membership.Votes()
+	lim, voted := d.cfg.Limiter(), d.cfg.Membership.Votes()
 	if err := d.phaseOut(ctx, lim, deadline.Add(-handoffTime), window); err != nil {
-		d.log.Info("this node stays a member", "reason", err)
+		d.cfg.Log.Info("this node stays a member", "reason", err)
 		return false
 	}
 	if !d.leaving.begin() { // an operator has removed the node meanwhile
 		return d.leaving.wait(ctx) == nil
 	}
-	d.log.Info("leaving the cluster", "asked_by", d.self)
-	heir, err := "", d.membership.PrepareRejoin(voted)
+	d.cfg.Log.Info("leaving the cluster", "asked_by", d.cfg.Self)
+	heir, err := "", d.cfg.Membership.PrepareRejoin(voted)
 	if err == nil && lim != nil {
-		heir, err = d.leave(ctx, lim, leaveRequest{By: d.self})
+		heir, err = d.leave(ctx, lim, leaveRequest{By: d.cfg.Self})
 	} else if err == nil {
 		err = d.withdraw(ctx)
 	}
 	if d.leaving.end(err); err != nil {
-		d.log.Error("could not leave: start this node again, or remove it", "error", err)
+		d.cfg.Log.Error("could not leave: start this node again, or remove it", "error", err)
 		return ctx.Err() != nil // there is no time left for a normal stop
 	}
-	d.log.Info("left the cluster", "heir", heir)
+	d.cfg.Log.Info("left the cluster", "heir", heir)
 	return true
 }
 
@@ -61,20 +61,20 @@ func (d *Departure) LeaveOnStop(ctx context.Context, deadline time.Time, window 
 // An heir gets nothing of the open windows that are shorter than a minute. So the node goes on lending its shares until those
 // windows have ended, as far as the time allows.
 func (d *Departure) phaseOut(ctx context.Context, lim *limiter.Limiter, latest time.Time, window time.Duration) error {
-	if err := d.membership.GiveUpVote(ctx); err != nil {
+	if err := d.cfg.Membership.GiveUpVote(ctx); err != nil {
 		return err
 	}
 	from, err := d.leaveRoster(ctx, latest)
 	switch {
 	case err != nil:
 		return err
-	case lim == nil && !shares.Named(d.fsm.Limiter())[d.self]:
+	case lim == nil && !shares.Named(d.cfg.FSM.Limiter())[d.cfg.Self]:
 		return nil // it was still joining
 	case lim == nil || lim.StandIns().Away():
 		return errors.New("it has not finished its start, so it cannot hand over its counts")
 	}
 	tail := window / 16 // a sliding window counts its oldest sixteenth in full
-	needed, left := from.Add(window+tail+time.Second).Sub(d.clock()), time.Until(latest)
+	needed, left := from.Add(window+tail+time.Second).Sub(d.cfg.Clock()), time.Until(latest)
 	if err := d.linger(ctx, min(needed, left)); err != nil {
 		return err
 	}
@@ -88,16 +88,16 @@ func (d *Departure) phaseOut(ctx context.Context, lim *limiter.Limiter, latest t
 // time would then be after latest. The leader does not put a draining node back.
 func (d *Departure) leaveRoster(ctx context.Context, latest time.Time) (time.Time, error) {
 	for ctx.Err() == nil {
-		err := d.replica.UpToDate(ctx)
-		limits, pause := d.fsm.Limiter(), leavePause
+		err := d.cfg.Replica.UpToDate(ctx)
+		limits, pause := d.cfg.FSM.Limiter(), leavePause
 		if err == nil && len(limits.Rosters) > 0 {
 			roster := limits.Rosters[len(limits.Rosters)-1]
 			from, next := time.UnixMilli(roster.From), time.UnixMilli(limits.Horizon)
-			if !slices.Contains(roster.Nodes, d.self) {
+			if !slices.Contains(roster.Nodes, d.cfg.Self) {
 				return from, nil
 			}
-			early := min(membership.RosterGap-next.Sub(from), time.Until(latest)-next.Sub(d.clock()))
-			others := slices.DeleteFunc(roster.Nodes, func(id string) bool { return id == d.self })
+			early := min(membership.RosterGap-next.Sub(from), time.Until(latest)-next.Sub(d.cfg.Clock()))
+			others := slices.DeleteFunc(roster.Nodes, func(id string) bool { return id == d.cfg.Self })
 			if early <= 0 && d.commit(ctx, state.SetRoster{Nodes: others, PreviousIndex: roster.Index}) == nil {
 				continue
 			}
@@ -117,7 +117,7 @@ func (d *Departure) linger(ctx context.Context, duration time.Duration) error {
 		if !wait.Pause(ctx, min(max(time.Until(end), leavePause), time.Second)) {
 			return context.Cause(ctx)
 		}
-		if err := d.membership.GiveUpVote(ctx); err == nil {
+		if err := d.cfg.Membership.GiveUpVote(ctx); err == nil {
 			failures = 0
 		} else if failures++; failures == lingerTries {
 			return err
@@ -132,10 +132,10 @@ func (d *Departure) awaitTurn(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, turnTimeout)
 	defer cancel()
 	for {
-		limits := d.fsm.Limiter()
+		limits := d.cfg.FSM.Limiter()
 		named := shares.Named(limits)
-		earlier := slices.ContainsFunc(d.membership.Members(), func(m datadir.Member) bool {
-			return m.ID < d.self && named[m.ID] && d.gossip.IsAlive(m.ID) && !slices.Contains(limits.Rosters[len(limits.Rosters)-1].Nodes, m.ID)
+		earlier := slices.ContainsFunc(d.cfg.Membership.Members(), func(m datadir.Member) bool {
+			return m.ID < d.cfg.Self && named[m.ID] && d.cfg.Gossip.IsAlive(m.ID) && !slices.Contains(limits.Rosters[len(limits.Rosters)-1].Nodes, m.ID)
 		})
 		if !earlier || !wait.Pause(ctx, membership.RemovePoll) {
 			return
@@ -146,7 +146,7 @@ func (d *Departure) awaitTurn(ctx context.Context) {
 // withdraw removes a node that has never had shares.
 func (d *Departure) withdraw(ctx context.Context) error {
 	d.finishRequests(ctx)
-	if err := d.membership.AskRemoval(ctx, membership.RemoveRequest{NodeID: d.self, By: d.self, Left: true}); err != nil {
+	if err := d.cfg.Membership.AskRemoval(ctx, membership.RemoveRequest{NodeID: d.cfg.Self, By: d.cfg.Self, Left: true}); err != nil {
 		return err
 	}
 	return d.markLeft("")
