@@ -55,7 +55,7 @@ func (s *Server) SetLive(cfg LiveConfig) error {
 }
 
 // use puts next into force.
-func (s *Server) use(next *policy.Set) {
+func (s *Server) use(next *policy.Settings) {
 	if !s.shutDown.Load() { // otherwise nothing would close them
 		s.Shadows.Start(next)
 	}
@@ -71,7 +71,7 @@ func (c LiveConfig) Check() error {
 }
 
 // buildLive compiles cfg. The counters of last continue; last may be nil.
-func buildLive(cfg LiveConfig, last *policy.Set) (*policy.Set, oauth.Redirects, error) {
+func buildLive(cfg LiveConfig, last *policy.Settings) (*policy.Settings, oauth.Redirects, error) {
 	if err := cfg.fill(); err != nil {
 		return nil, nil, err
 	}

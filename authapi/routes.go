@@ -8,7 +8,7 @@ import (
 )
 
 // Routes is every route that Sluice itself answers.
-func (s *Server) Routes() []edge.Route {
+func (s *Server) Routes() []edge.Endpoint {
 	routes := slices.Concat(s.edgeRoutes(), edge.ResourceRoutes(), s.Checks.Routes(), s.keyChecks().Routes(), s.Accounts.Routes(), s.Explain.Routes(),
 		s.withWarnings(s.organizations.Routes()), s.Usage.Routes(), s.withWarnings(s.owners.Routes()), s.withWarnings(s.prepaid.Routes()), s.providers.Routes())
 	for i, r := range routes {
@@ -32,8 +32,8 @@ var openWhileDisabled = []string{
 }
 
 // edgeRoutes returns the routes of the health checks, the OpenAPI document and the forward-auth check.
-func (s *Server) edgeRoutes() []edge.Route {
-	return append(edge.VerifyRoutes(), []edge.Route{
+func (s *Server) edgeRoutes() []edge.Endpoint {
+	return append(edge.VerifyRoutes(), []edge.Endpoint{
 		{Method: "GET", Pattern: "/livez", Handle: handleLivez, Query: edge.AnyQuery, Layer: edge.LayerNone},
 		{Method: "GET", Pattern: "/readyz", Handle: s.handleReadyz, Query: edge.AnyQuery, Layer: edge.LayerNone},
 		{Method: "GET", Pattern: "/api/v1/health", Handle: s.handleHealth, Layer: edge.LayerAll, Query: edge.AnyQuery},

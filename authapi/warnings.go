@@ -9,7 +9,7 @@ import (
 )
 
 // withWarnings makes the changes among routes respond with the warnings that their caller may get.
-func (s *Server) withWarnings(routes []edge.Route) []edge.Route {
+func (s *Server) withWarnings(routes []edge.Endpoint) []edge.Endpoint {
 	source := consequence.Source{State: s.cfg.State, Settings: s.Edge, Clock: s.cfg.Clock, Limits: s.cfg.Limits}
 	for i, r := range routes {
 		if r.Method == http.MethodGet || r.Layer != edge.LayerManaging {

@@ -49,8 +49,8 @@ type (
 	Reset = rule.Reset
 	// Leave records that a node has left the cluster permanently, and which node has inherited its shares.
 	Leave = rule.Leave
-	// Bequest describes a handoff: the list that tells a leaving node's heir what the node has spent.
-	Bequest = roster.Bequest
+	// HandoffSummary describes a handoff: the list that tells a leaving node's heir what the node has spent.
+	HandoffSummary = roster.HandoffSummary
 	// Pledge is a node's promise, in the cluster's log, to use at most Pledge.Units of its share of a bucket in one window.
 	Pledge = rule.Pledge
 	// Isolation says what a node does while it is cut off from the cluster's log.
@@ -137,12 +137,12 @@ var (
 	ErrDamaged = rule.ErrDamaged
 	// ErrInUse is returned by Open if another process holds the directory.
 	ErrInUse = rule.ErrInUse
-	// ErrNotLeaving is returned by WriteBequest if Leave has not been called, because a node cannot hand over shares that it is
+	// ErrNotLeaving is returned by WriteHandoff if Leave has not been called, because a node cannot hand over shares that it is
 	// still spending.
 	ErrNotLeaving = rule.ErrNotLeaving
-	// ErrLeaving is returned by StoreBequest if this node cannot be an heir, usually because it is leaving too. Try another node.
+	// ErrLeaving is returned by StoreHandoff if this node cannot be an heir, usually because it is leaving too. Try another node.
 	ErrLeaving = rule.ErrLeaving
-	// ErrBequest is returned by StoreBequest if the bytes are not the expected handoff, or if the handoff is too long for this
+	// ErrHandoff is returned by StoreHandoff if the bytes are not the expected handoff, or if the handoff is too long for this
 	// node.
-	ErrBequest = rule.ErrBequest
+	ErrHandoff = rule.ErrHandoff
 )

@@ -55,11 +55,11 @@ func benchHeir(tb testing.TB) *Limiter {
 	if err := leaver.Leave(); err != nil {
 		tb.Fatal(err)
 	}
-	q, err := leaver.WriteBequest(&list)
+	q, err := leaver.WriteHandoff(&list)
 	if err != nil {
 		tb.Fatal(err)
 	}
-	if err := l.StoreBequest("b", q.List, &list); err != nil {
+	if err := l.StoreHandoff("b", q.List, &list); err != nil {
 		tb.Fatal(err)
 	}
 	state.Leaves = []Leave{{Index: 2, Leaver: "b", Heir: "a", MarkMillis: q.MarkMillis, List: q.List}}

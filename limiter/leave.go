@@ -32,7 +32,7 @@ const (
 )
 
 // Leave begins this node's permanent departure, which cannot be undone. If Leave returns nil, the departure is on disk. The node
-// then neither spends nor lends, even after a restart, and every Take is Undecided. Use WriteBequest to hand its shares to an
+// then neither spends nor lends, even after a restart, and every Take is Undecided. Use WriteHandoff to hand its shares to an
 // heir.
 //
 // Leave returns ErrConfig if Config.Dir is empty. If it returns a file error, it is safe to call Leave again.
@@ -54,29 +54,29 @@ func (l *Limiter) Leave() error {
 // Leaving reports whether Leave was called, in this process or an earlier one.
 func (l *Limiter) Leaving() bool { return l.left.Load() }
 
-// WriteBequest writes this node's handoff (its "bequest") to w. The handoff lists what the node has spent, and the heir must
-// store it with StoreBequest. The result identifies the handoff. It belongs in the entry of Raft's log that records the departure
+// WriteHandoff writes this node's handoff to w. The handoff lists what the node has spent, and the heir must
+// store it with StoreHandoff. The result identifies the handoff. It belongs in the entry of Raft's log that records the departure
 // (see [Leave]).
 //
-// WriteBequest holds only a small part of the handoff in memory at a time. A second call may write a different handoff if the
-// replicated state has changed in between. WriteBequest returns ErrNotLeaving if Leave has not been called. It also returns any
+// WriteHandoff holds only a small part of the handoff in memory at a time. A second call may write a different handoff if the
+// replicated state has changed in between. WriteHandoff returns ErrNotLeaving if Leave has not been called. It also returns any
 // error from w.
-func (l *Limiter) WriteBequest(w io.Writer) (Bequest, error) {
+func (l *Limiter) WriteHandoff(w io.Writer) (HandoffSummary, error) {
 	if !l.left.Load() {
-		return Bequest{}, ErrNotLeaving
+		return HandoffSummary{}, ErrNotLeaving
 	}
 	if l.standIns.Away() || l.ledger.Tokens.Away(l.instant()) {
-		return Bequest{}, errors.New("a stand-in may still lend this node's shares")
+		return HandoffSummary{}, errors.New("a stand-in may still lend this node's shares")
 	}
 	return ledger.WriteHandoff(w, l.ledger)
 }
 
-// StoreBequest reads a leaving node's handoff (its "bequest") from r, and stores it durably. The parameter leaver is that node's
-// ID. The parameter named list is the handoff's SHA-256, from Bequest.List. The handoff takes effect once the replicated state
+// StoreHandoff reads a leaving node's handoff from r, and stores it durably. The parameter leaver is that node's
+// ID. The parameter named list is the handoff's SHA-256, from HandoffSummary.List. The handoff takes effect once the replicated state
 // names this node as the heir. Storing a handoff twice is harmless.
 //
-// StoreBequest returns ErrLeaving, ErrBequest or a file error if it fails, and ErrConfig if Config.Dir is empty.
-func (l *Limiter) StoreBequest(leaver string, list [32]byte, r io.Reader) error {
+// StoreHandoff returns ErrLeaving, ErrHandoff or a file error if it fails, and ErrConfig if Config.Dir is empty.
+func (l *Limiter) StoreHandoff(leaver string, list [32]byte, r io.Reader) error {
 	l.handoffMu.Lock()
 	defer l.handoffMu.Unlock()
 	switch {
@@ -99,7 +99,7 @@ func (l *Limiter) StoreBequest(leaver string, list [32]byte, r io.Reader) error 
 			return err
 		}
 		if sum != list || received.Lists[0].Leaver != leaver {
-			return fmt.Errorf("%w: another list than was named, or of another node", ErrBequest)
+			return fmt.Errorf("%w: another list than was named, or of another node", ErrHandoff)
 		}
 		handoff = received
 		return nil
@@ -148,7 +148,7 @@ func (l *Limiter) loadHandoffs() error {
 	return nil
 }
 
-// loadHandoff reads the handoff at path. It returns ErrBequest if the handoff's SHA-256 is not want.
+// loadHandoff reads the handoff at path. It returns ErrHandoff if the handoff's SHA-256 is not want.
 func (l *Limiter) loadHandoff(path string, want [32]byte) (*roster.Handoff, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -157,7 +157,7 @@ func (l *Limiter) loadHandoff(path string, want [32]byte) (*roster.Handoff, erro
 	defer f.Close()
 	handoff, sum, err := roster.ReadHandoff(f, 1<<30)
 	if err == nil && sum != want {
-		err = ErrBequest
+		err = ErrHandoff
 	}
 	return handoff, err
 }

@@ -11,21 +11,21 @@ import (
 )
 
 // leaveTo lets node i leave its shares to node heir, as the log would say it.
-func (c *testCluster) leaveTo(t testing.TB, i, heir int) Bequest {
+func (c *testCluster) leaveTo(t testing.TB, i, heir int) HandoffSummary {
 	t.Helper()
 	leaver := c.node(i)
 	if err := leaver.Leave(); err != nil {
 		t.Fatal(err)
 	}
 	var data bytes.Buffer
-	q, err := leaver.WriteBequest(&data)
+	q, err := leaver.WriteHandoff(&data)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if q.Bytes != int64(data.Len()) {
 		t.Errorf("list of %d bytes, said %d", data.Len(), q.Bytes)
 	}
-	if err := c.node(heir).StoreBequest(c.names[i], q.List, &data); err != nil {
+	if err := c.node(heir).StoreHandoff(c.names[i], q.List, &data); err != nil {
 		t.Fatal(err)
 	}
 	c.commit(Leave{Index: uint64(100 + len(c.state.Leaves)), Leaver: c.names[i], Heir: c.names[heir], MarkMillis: q.MarkMillis, List: q.List})
@@ -137,21 +137,21 @@ func TestOpen_IgnoresFilesThatOnlyLookLikeHandoffs(t *testing.T) {
 	}
 }
 
-func TestLimiter_StoreBequestRefuses(t *testing.T) {
+func TestLimiter_StoreHandoffRefuses(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		dirs := inDirs(t, 3)
 		c := openCluster(t, 3, dirs)
 		rule := Rule{Limit: 10, Window: 3600, Algorithm: FixedWindow}
 		take(c.node(0), rule, "s", 1)
-		if _, err := c.node(0).WriteBequest(&bytes.Buffer{}); !errors.Is(err, ErrNotLeaving) {
+		if _, err := c.node(0).WriteHandoff(&bytes.Buffer{}); !errors.Is(err, ErrNotLeaving) {
 			t.Errorf("a node that stays hands over: %v", err)
 		}
 		if err := c.node(0).Leave(); err != nil {
 			t.Fatal(err)
 		}
 		var data bytes.Buffer
-		q, err := c.node(0).WriteBequest(&data)
+		q, err := c.node(0).WriteHandoff(&data)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -160,19 +160,19 @@ func TestLimiter_StoreBequestRefuses(t *testing.T) {
 		for at := range good {
 			bad := bytes.Clone(good)
 			bad[at] ^= 0x41
-			if err := heir.StoreBequest(c.names[0], q.List, bytes.NewReader(bad)); !errors.Is(err, ErrBequest) {
+			if err := heir.StoreHandoff(c.names[0], q.List, bytes.NewReader(bad)); !errors.Is(err, ErrHandoff) {
 				t.Errorf("byte %d changed: %v", at, err)
 			}
 		}
 		for name, bad := range map[string][]byte{"nothing": nil, "cut short": good[:len(good)-1], "longer": append(bytes.Clone(good), 0)} {
-			if err := heir.StoreBequest(c.names[0], q.List, bytes.NewReader(bad)); !errors.Is(err, ErrBequest) {
+			if err := heir.StoreHandoff(c.names[0], q.List, bytes.NewReader(bad)); !errors.Is(err, ErrHandoff) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
-		if err := heir.StoreBequest(c.names[2], q.List, bytes.NewReader(good)); !errors.Is(err, ErrBequest) {
+		if err := heir.StoreHandoff(c.names[2], q.List, bytes.NewReader(good)); !errors.Is(err, ErrHandoff) {
 			t.Errorf("of another node: %v", err)
 		}
-		if err := c.node(0).StoreBequest(c.names[0], q.List, bytes.NewReader(good)); !errors.Is(err, ErrLeaving) {
+		if err := c.node(0).StoreHandoff(c.names[0], q.List, bytes.NewReader(good)); !errors.Is(err, ErrLeaving) {
 			t.Errorf("a leaver as heir: %v", err)
 		}
 		var dir Config
@@ -180,7 +180,7 @@ func TestLimiter_StoreBequestRefuses(t *testing.T) {
 		if left := lists(t, dir.Dir); len(left) != 0 {
 			t.Errorf("files of what was refused: %v", left)
 		}
-		if err := heir.StoreBequest(c.names[0], q.List, bytes.NewReader(good)); err != nil {
+		if err := heir.StoreHandoff(c.names[0], q.List, bytes.NewReader(good)); err != nil {
 			t.Fatal(err)
 		}
 		// The leaver has another heir in the end.

@@ -16,11 +16,11 @@
 //     [Limiter.Spend], [Limiter.Prepare], [Limiter.Settle], [Limiter.Debts].
 //   - The replicated state: [State], [Roster], [Reset], [Leave], [Limiter.SetState].
 //   - Packets: [Transport], [MaxPacket], [PacketNumber], [PacketSender], [Limiter.Receive].
-//   - Leaving: [Limiter.Leave], [Limiter.Leaving], [Bequest], [Limiter.WriteBequest], [Limiter.StoreBequest].
+//   - Leaving: [Limiter.Leave], [Limiter.Leaving], [HandoffSummary], [Limiter.WriteHandoff], [Limiter.StoreHandoff].
 //   - Lost shares: [Loss], [Mark], [Limiter.Losses], [Shortfall], [Limiter.Shortfalls], [Holding], [Limiter.HeardOf], [Limiter.Learn].
 //   - Serving in doubt: [Doubt], [Limiter.Doubt], [Debit], [Receipt], [Limiter.ApplyDebit].
 //   - Restarts: [StandIn], [StandIns], [Limiter.StandIns].
-//   - Token buckets under a new roster: [Limiter.TakeCensus], [Limiter.Census], [Limiter.StoreCensus], [MaxCensus],
+//   - Token buckets under a new roster: [Limiter.TakeSpendSummary], [Limiter.SpendSummary], [Limiter.StoreSpendSummary], [MaxSpendSummary],
 //     [Limiter.Switch], [Limiter.Switched].
 //   - Quotas: [QuotaID], [QuotaOf], [Limiter.Quotas], [Limiter.QuotaLog], [QuotaLog].
 //   - Pledges: [Pledge], [Limiter.ResumePledges], [Limiter.NextPledges], [Limiter.Pledged], [Limiter.MayInherit],
@@ -29,7 +29,7 @@
 //   - Explanations: [Limiter.Explain], [Explanation], [CellView], [AskView], [PeerView], [Refusal], [Reason], [Milli], [Sum],
 //     [Total].
 //   - Metrics: [Limiter.Stats], [Stats], [AuditStats], [WaitBounds], [Limiter.Peers], [PeerStats].
-//   - Errors: [ErrConfig], [ErrDamaged], [ErrInUse], [ErrNotLeaving], [ErrLeaving], [ErrBequest].
+//   - Errors: [ErrConfig], [ErrDamaged], [ErrInUse], [ErrNotLeaving], [ErrLeaving], [ErrHandoff].
 package limiter
 
 import (

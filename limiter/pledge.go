@@ -62,5 +62,5 @@ func (l *Limiter) StorePledges(node string, list []Pledge, horizonMillis int64) 
 		return [32]byte{}, err
 	}
 	sum := sha256.Sum256(b)
-	return sum, l.StoreBequest(node, sum, bytes.NewReader(b))
+	return sum, l.StoreHandoff(node, sum, bytes.NewReader(b))
 }

@@ -21,7 +21,7 @@ func TestStandIns_SharesGoToStandInOrHeir(t *testing.T) {
 		if err := c.node(0).Leave(); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.node(0).WriteBequest(io.Discard); err == nil {
+		if _, err := c.node(0).WriteHandoff(io.Discard); err == nil {
 			t.Error("an heir gets the shares that a stand-in has")
 		}
 
@@ -31,7 +31,7 @@ func TestStandIns_SharesGoToStandInOrHeir(t *testing.T) {
 		if _, err := c.node(1).StandIns().Give(until); err == nil {
 			t.Error("a stand-in gets the shares that go to an heir")
 		}
-		if _, err := c.node(1).WriteBequest(io.Discard); err != nil {
+		if _, err := c.node(1).WriteHandoff(io.Discard); err != nil {
 			t.Errorf("no handoff after a refused Give: %v", err)
 		}
 	})

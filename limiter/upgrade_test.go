@@ -258,11 +258,11 @@ func afterLeave(t *testing.T, boot string) *Limiter {
 	q.start(2, func(c *Config) { c.BootID = boot })
 	var list bytes.Buffer
 	err := q.followers[2].Leave()
-	bequest, err2 := q.followers[2].WriteBequest(&list)
-	if err := errors.Join(err, err2, q.followers[0].StoreBequest(q.names[2], bequest.List, &list)); err != nil {
+	handoff, err2 := q.followers[2].WriteHandoff(&list)
+	if err := errors.Join(err, err2, q.followers[0].StoreHandoff(q.names[2], handoff.List, &list)); err != nil {
 		t.Fatal(err)
 	}
-	q.state.Leaves = []Leave{{Index: 2, Leaver: q.names[2], Heir: q.names[0], MarkMillis: bequest.MarkMillis, List: bequest.List}}
+	q.state.Leaves = []Leave{{Index: 2, Leaver: q.names[2], Heir: q.names[0], MarkMillis: handoff.MarkMillis, List: handoff.List}}
 	q.rise()
 	q.report(0, 1)
 	return q.followers[1]

@@ -281,7 +281,7 @@ func (n *Node) openStores(ctx context.Context) error {
 		n.log.Warn("the data directory keeps its mode", "component", "storage", "error", err)
 	}
 	n.heir, err = departure.OpenHeir(n.data, func(leaver string, list [32]byte, r io.Reader) error {
-		return n.limits.Limiter().StoreBequest(leaver, list, r)
+		return n.limits.Limiter().StoreHandoff(leaver, list, r)
 	})
 	if err != nil {
 		return err

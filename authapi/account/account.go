@@ -98,9 +98,9 @@ func New(cfg Config) *Service {
 }
 
 // Routes returns the endpoints of this package. Those of RFC 7662 and RFC 7009 ignore unknown parameters (RFC 6749, section 3.2).
-func (s *Service) Routes() []edge.Route {
+func (s *Service) Routes() []edge.Endpoint {
 	const both = credential.VerifiedEmail | credential.SecondFactor
-	return []edge.Route{
+	return []edge.Endpoint{
 		{Method: "POST", Pattern: "/api/v1/auth/register", Handle: s.handleRegister, Layer: edge.LayerRegistration},
 		{Method: "POST", Pattern: "/api/v1/auth/login", Handle: s.handleLogin, Layer: edge.LayerSignIn},
 		{Method: "POST", Pattern: "/api/v1/auth/refresh", Handle: s.handleRefresh, FindsSession: true, Layer: edge.LayerRenewal},

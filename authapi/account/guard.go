@@ -11,7 +11,7 @@ import (
 
 // passwordAttempt returns a guess at the password of user, who may be nil. name is the name that was tried, or a signed-in user's
 // id. The password's hash is part of the subject, so guesses at a previous password do not count against a new one.
-func (s *Service) passwordAttempt(set *policy.Set, from netip.Addr, name string, user *state.User) *policy.Attempt {
+func (s *Service) passwordAttempt(set *policy.Settings, from netip.Addr, name string, user *state.User) *policy.Attempt {
 	if user != nil {
 		name += "\x00" + user.PasswordHash
 	}
@@ -46,7 +46,7 @@ func removalGuesses(user *state.User) codeGuesses { return codeGuesses{factorID(
 func factorID(user *state.User) string { return user.ID + " " + strconv.FormatInt(user.FactorAt, 10) }
 
 // GuardedBy reports whether a bucket counts the user's next sign-in from an address.
-func (s *Service) GuardedBy(set *policy.Set, bucket limiter.BucketID, user *state.User, from netip.Addr) bool {
+func (s *Service) GuardedBy(set *policy.Settings, bucket limiter.BucketID, user *state.User, from netip.Addr) bool {
 	for _, name := range []string{guardedName(user.Username), guardedName(user.Email), user.ID} {
 		if s.passwordAttempt(set, from, name, user).Spends(bucket) {
 			return true

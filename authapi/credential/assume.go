@@ -13,7 +13,7 @@ import (
 // admit a request. An error is a *web.Problem if the caller would be refused, and otherwise the state's.
 
 // AssumeKey returns the entry of a key. If replaced is true, the caller sends a secret that has been refused after a rotation.
-func (s *Store) AssumeKey(set *policy.Set, id string, replaced bool, now time.Time) (*Entry, error) {
+func (s *Store) AssumeKey(set *policy.Settings, id string, replaced bool, now time.Time) (*Entry, error) {
 	key, err := s.state.Key(id)
 	if err != nil {
 		return nil, err
@@ -33,7 +33,7 @@ func (s *Store) AssumeKey(set *policy.Set, id string, replaced bool, now time.Ti
 }
 
 // AssumeUser returns the entry of a user's token for an organization, in a session that has not ended.
-func (s *Store) AssumeUser(set *policy.Set, id, organization string) (*Entry, error) {
+func (s *Store) AssumeUser(set *policy.Settings, id, organization string) (*Entry, error) {
 	claims := &Claims{UserID: id, OrganizationID: organization}
 	user, err := s.state.User(id)
 	if err != nil {

@@ -31,7 +31,7 @@ func (b *Bearer) Expired(now time.Time) bool {
 }
 
 // LookupBearer is Lookup for a token that was valid earlier. It ignores the token's signature and expiry.
-func (s *Store) LookupBearer(set *policy.Set, b *Bearer, now time.Time) (*Entry, error) {
+func (s *Store) LookupBearer(set *policy.Settings, b *Bearer, now time.Time) (*Entry, error) {
 	p := &b.principal
 	switch {
 	case p.Foreign != nil:

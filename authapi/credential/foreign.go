@@ -17,7 +17,7 @@ func (s *Store) Issuers() *issuer.Registry { return s.issuers }
 
 // ForeignToken is issuer.Registry.Ask within the asker's allowance, from which invalid tokens spend. If the allowance is used up,
 // the issuer is asked only about tokens that were valid before. Errors: those of Ask, or a 429 as a *web.Problem.
-func (s *Store) ForeignToken(set *policy.Set, raw []byte, hash [32]byte, by policy.Asker, now time.Time) (*issuer.Token, error) {
+func (s *Store) ForeignToken(set *policy.Settings, raw []byte, hash [32]byte, by policy.Asker, now time.Time) (*issuer.Token, error) {
 	if refused := set.MayAskIssuer(s.limits, by); refused != nil {
 		if _, err := s.issuers.Verify(raw, hash, now); errors.Is(err, issuer.ErrMustAsk) && !errors.Is(err, issuer.ErrMustRenew) {
 			return nil, refused
@@ -31,7 +31,7 @@ func (s *Store) ForeignToken(set *policy.Set, raw []byte, hash [32]byte, by poli
 }
 
 // AskIssuer continues a Lookup that returned issuer.ErrMustAsk. It may wait for 1.5 s. Errors: a *web.Problem, or the store's.
-func (s *Store) AskIssuer(set *policy.Set, raw []byte, hash [32]byte, by policy.Asker, now time.Time) (*Entry, error) {
+func (s *Store) AskIssuer(set *policy.Settings, raw []byte, hash [32]byte, by policy.Asker, now time.Time) (*Entry, error) {
 	t, err := s.ForeignToken(set, raw, hash, by, now)
 	epoch := s.state.Epoch()
 	cred, err := s.foreignEntry(set, t, err, now)
@@ -43,7 +43,7 @@ func (s *Store) AskIssuer(set *policy.Set, raw []byte, hash [32]byte, by policy.
 }
 
 // Examine is Lookup for callers that may wait for an issuer.
-func (s *Store) Examine(set *policy.Set, raw []byte, by policy.Asker, now time.Time) (*Entry, error) {
+func (s *Store) Examine(set *policy.Settings, raw []byte, by policy.Asker, now time.Time) (*Entry, error) {
 	hash := sha256.Sum256(raw)
 	cred, err := s.Lookup(set, raw, hash, false, now)
 	if errors.Is(err, issuer.ErrMustAsk) {
@@ -57,7 +57,7 @@ const renewalGrace = 15 * time.Second
 
 // Renew continues a Lookup that returned issuer.ErrMustAsk for an open connection, without waiting. last is what the token said before.
 // The result judges the token by last, and is not valid beyond now. Errors are as Lookup's.
-func (s *Store) Renew(set *policy.Set, last *issuer.Token, raw []byte, hash [32]byte, now time.Time) (*Entry, error) {
+func (s *Store) Renew(set *policy.Settings, last *issuer.Token, raw []byte, hash [32]byte, now time.Time) (*Entry, error) {
 	if last == nil || !last.Opaque() || last.ExpiresAt != 0 && last.ExpiresAt <= now.UnixMilli() {
 		return nil, ErrUnknown
 	}
@@ -74,7 +74,7 @@ func (s *Store) Renew(set *policy.Set, last *issuer.Token, raw []byte, hash [32]
 }
 
 // foreignEntry adds the cluster's denials and limits to the result of a check by package issuer.
-func (s *Store) foreignEntry(set *policy.Set, t *issuer.Token, failure error, now time.Time) (*Entry, error) {
+func (s *Store) foreignEntry(set *policy.Settings, t *issuer.Token, failure error, now time.Time) (*Entry, error) {
 	if failure != nil {
 		return nil, foreignProblem(failure)
 	}

@@ -14,7 +14,7 @@ import (
 
 // bindOwner gives the entry of another issuer's token the limits of a live key of the owner that the token names.
 // If there is no such owner, the error is both ErrUnknown and a *web.Problem: another node may just have created the owner.
-func (s *Store) bindOwner(set *policy.Set, cred *Entry) error {
+func (s *Store) bindOwner(set *policy.Settings, cred *Entry) error {
 	p, t := cred.Principal, cred.Principal.Foreign
 	org, err := s.state.Organization(t.Seller)
 	if err != nil {
@@ -65,7 +65,7 @@ func (s *Store) ownerChanged(t *issuer.Token, since uint64) bool {
 
 // WatchOwner is for an export that outlives its call. The function that it returns fails once another issuer's token has been
 // revoked, or its owner has been suspended or deleted.
-func (s *Store) WatchOwner(set *policy.Set, t *issuer.Token, now time.Time) func() error {
+func (s *Store) WatchOwner(set *policy.Settings, t *issuer.Token, now time.Time) func() error {
 	return func() error {
 		cred, err := s.foreignEntry(set, t, nil, now)
 		if err == nil && cred.ownerDisabled {

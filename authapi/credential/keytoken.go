@@ -84,7 +84,7 @@ func (s *Store) IssueForKey(key *Entry, scope, counted string, now time.Time) (t
 }
 
 // lookupKeyToken is lookupToken for the verified claims of a key's token.
-func (s *Store) lookupKeyToken(set *policy.Set, cl *Claims, now time.Time) (*Entry, error) {
+func (s *Store) lookupKeyToken(set *policy.Settings, cl *Claims, now time.Time) (*Entry, error) {
 	secrets, err := s.Secrets()
 	if err != nil {
 		return nil, err

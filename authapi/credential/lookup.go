@@ -17,7 +17,7 @@ import (
 // Entry is what is known of one good credential. It must not be changed. The entry of an API key may lie in a [Buffer].
 type Entry struct {
 	Hash      [32]byte // SHA-256 of the credential as sent
-	live      uint64   // policy.Set.Seq of the settings that it was looked up with
+	live      uint64   // policy.Settings.Seq of the settings that it was looked up with
 	Epoch     uint64   // replica.State.Epoch() from before anything was read for it
 	ValidTo   int64    // Unix milliseconds, exclusive; math.MaxInt64 for never
 	Principal *Principal
@@ -36,12 +36,12 @@ type Entry struct {
 
 // CountedScopes returns the scopes that the credential has at rules and checks. For a session, they follow from its role.
 // The caller must not change them.
-func (e *Entry) CountedScopes(set *policy.Set) []string {
+func (e *Entry) CountedScopes(set *policy.Settings) []string {
 	return set.CountedScopes(e.Principal.SelfService, e.StatedScopes(set))
 }
 
 // StatedScopes is CountedScopes before scopes.self_service narrows them. It allocates only for a session.
-func (e *Entry) StatedScopes(set *policy.Set) []string {
+func (e *Entry) StatedScopes(set *policy.Settings) []string {
 	switch p := e.Principal; {
 	case p.Foreign != nil:
 		return p.Foreign.Scopes
@@ -87,7 +87,7 @@ func failedSession(cl *Claims) *web.Problem {
 // belongs. Errors: ErrUnknown; a *web.Problem if the credential is invalid; the state's.
 //
 // It never waits. After issuer.ErrMustAsk, continue with AskIssuer or Renew.
-func (s *Store) Lookup(set *policy.Set, raw []byte, hash [32]byte, keyOnly bool, now time.Time) (*Entry, error) {
+func (s *Store) Lookup(set *policy.Settings, raw []byte, hash [32]byte, keyOnly bool, now time.Time) (*Entry, error) {
 	epoch := s.state.Epoch()
 	var cred *Entry
 	id, err := s.Identify(raw, hash, now)
@@ -118,7 +118,7 @@ const Never = int64(1<<63 - 1)
 
 // LookupKey reads the API key with this hash from the state, without the cache. Errors: ErrUnknown; a *web.Problem if the key
 // has ended; the state's.
-func (s *Store) LookupKey(set *policy.Set, hash [32]byte, nowMillis int64) (*Entry, error) {
+func (s *Store) LookupKey(set *policy.Settings, hash [32]byte, nowMillis int64) (*Entry, error) {
 	epoch := s.state.Epoch()
 	auth, err := s.state.KeyAuth(hash)
 	if err != nil {
@@ -135,7 +135,7 @@ func (s *Store) LookupKey(set *policy.Set, hash [32]byte, nowMillis int64) (*Ent
 }
 
 // keyEntry is LookupKey for a key that has been read.
-func (s *Store) keyEntry(set *policy.Set, auth *state.KeyAuth, hash [32]byte, nowMillis int64) (*Entry, error) {
+func (s *Store) keyEntry(set *policy.Settings, auth *state.KeyAuth, hash [32]byte, nowMillis int64) (*Entry, error) {
 	k, owner := &auth.Key, set.CountedOwner(auth.Organization, auth.Key.Owner)
 	validTo, keyState := Never, auth.Resolve(nowMillis)
 	switch {
@@ -169,7 +169,7 @@ func (s *Store) keyEntry(set *policy.Set, auth *state.KeyAuth, hash [32]byte, no
 
 // lookupToken verifies an access token and reads its session from the state. Errors: ErrUnknown; a *web.Problem if the token is
 // invalid or has ended; the state's.
-func (s *Store) lookupToken(set *policy.Set, raw []byte, now time.Time) (*Entry, error) {
+func (s *Store) lookupToken(set *policy.Settings, raw []byte, now time.Time) (*Entry, error) {
 	cl, err := s.tokens.Verify(raw, now)
 	switch {
 	case err == nil:
@@ -198,7 +198,7 @@ func (s *Store) lookupToken(set *policy.Set, raw []byte, now time.Time) (*Entry,
 }
 
 // lookupSession is lookupToken for the verified claims of a user's token.
-func (s *Store) lookupSession(set *policy.Set, cl *Claims, now time.Time) (*Entry, error) {
+func (s *Store) lookupSession(set *policy.Settings, cl *Claims, now time.Time) (*Entry, error) {
 	auth, err := s.state.TokenAuth(cl.SessionID, cl.UserID, cl.OrganizationID)
 	if err != nil {
 		return nil, err

@@ -7,7 +7,7 @@ import (
 )
 
 // sessionPayer returns the limits of a user's token. It refuses a token for an organization that the user has left.
-func (s *Store) sessionPayer(set *policy.Set, cl *Claims, auth *state.TokenAuth) (policy.Payer, error) {
+func (s *Store) sessionPayer(set *policy.Settings, cl *Claims, auth *state.TokenAuth) (policy.Payer, error) {
 	switch {
 	case !auth.Chosen:
 		payer, err := set.UserPayer(s.state, cl.UserID, auth.OrganizationID)

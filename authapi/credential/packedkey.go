@@ -94,7 +94,7 @@ func packKey(auth *state.KeyAuth, hash *[32]byte, validTo int64, tenant limiter.
 }
 
 // unpack makes the key's entry in buf. It allocates nothing.
-func (k packedKey) unpack(buf *Buffer, set *policy.Set) *Entry {
+func (k packedKey) unpack(buf *Buffer, set *policy.Settings) *Entry {
 	e, p := &buf.entry, &buf.principal
 	*e = Entry{Principal: p, key: k}
 	copy(e.Hash[:], k.text)

@@ -18,7 +18,7 @@ const (
 
 // Remembered returns the entry of a cached credential under the request's settings, or nil. The entry of an API key is made in buf.
 // So it is valid until buf is used again, but its strings may be kept.
-func (s *Store) Remembered(buf *Buffer, hash *[32]byte, set *policy.Set, now time.Time) *Entry {
+func (s *Store) Remembered(buf *Buffer, hash *[32]byte, set *policy.Settings, now time.Time) *Entry {
 	start, epoch := hashStart(hash[:]), s.state.Epoch()
 	if key, ok := s.keys.get(start, epoch, s.keyChanged); ok && key.is(hash) {
 		if e := key.unpack(buf, set); now.UnixMilli() < e.ValidTo {

@@ -34,7 +34,7 @@ const SampleOwner = "owner"
 
 // SampleEntry returns what a look-up would find for a made-up caller. issuers must be the result of [policy.KeepingClaims]. The error
 // is a *web.Problem if the credential would be refused.
-func SampleEntry(set *policy.Set, auth apiconfig.Auth, issuers []issuer.Settings, sample *Sample, now time.Time) (*Entry, error) {
+func SampleEntry(set *policy.Settings, auth apiconfig.Auth, issuers []issuer.Settings, sample *Sample, now time.Time) (*Entry, error) {
 	records := &sampleRecords{org: state.Organization{ID: "organization", Seller: sample.Seller, Personal: !sample.Seller, Plan: sample.Plan}}
 	s := &Store{cfg: Config{Auth: auth}, state: records, limits: policy.Unspent{}}
 	if sample.Owned || sample.Issuer != "" { // a customer's plan is its own, and not the seller's
@@ -67,7 +67,7 @@ func SampleEntry(set *policy.Set, auth apiconfig.Auth, issuers []issuer.Settings
 	return s.keyEntry(set, &state.KeyAuth{Key: records.key, Organization: &records.org, Owner: records.owner}, hash, now.UnixMilli())
 }
 
-func (s *Store) sampleSession(set *policy.Set, org *state.Organization, role string) (*Entry, error) {
+func (s *Store) sampleSession(set *policy.Settings, org *state.Organization, role string) (*Entry, error) {
 	claims := &Claims{UserID: "user", SessionID: "session", OrganizationID: org.ID}
 	payer, err := s.sessionPayer(set, claims, &state.TokenAuth{OrganizationID: org.ID, Chosen: !org.Personal, Role: role})
 	principal := &Principal{Method: MethodJWT, UserID: claims.UserID, SessionID: claims.SessionID, OrganizationID: org.ID}

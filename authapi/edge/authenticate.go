@@ -133,7 +133,7 @@ func (a *authenticator) admit(c *Call, cost int64) error {
 }
 
 // waives reports whether a session that lacks requirements makes one of the calls that are allowed without them. r may be nil.
-func (r *Route) waives(cred *credential.Entry) bool {
+func (r *Endpoint) waives(cred *credential.Entry) bool {
 	return cred.Lacks != credential.NoRequirement && r != nil && cred.Lacks&^r.Waives == 0
 }
 

@@ -22,11 +22,11 @@ import (
 type Call struct {
 	// Handlers read these fields and do not change them.
 	HTTP      *fasthttp.RequestCtx
-	Header    *header.Request // the request's headers; HTTP.Request.Header is only for the method, the target, Host and the length
-	Settings  *policy.Set     // from the beginning of the request to its end
-	Now       time.Time       // read when the request comes, and again after a wait
-	RequestID string          // "" in checks, documents, gateway routes and Lean routes
-	ClientIP  string          // canonical text of the client's address; "" if RequestID is ""
+	Header    *header.Request  // the request's headers; HTTP.Request.Header is only for the method, the target, Host and the length
+	Settings  *policy.Settings // from the beginning of the request to its end
+	Now       time.Time        // read when the request comes, and again after a wait
+	RequestID string           // "" in checks, documents, gateway routes and Lean routes
+	ClientIP  string           // canonical text of the client's address; "" if RequestID is ""
 	Client    conn.Client
 	// attempt has the fields Principal and Credential.
 	attempt

@@ -39,7 +39,7 @@ const (
 type destination struct {
 	kind Kind
 	// route is the endpoint's, or the row of a gateway route; nil for none. For kindOnBehalf, it is that of the service's call.
-	route  *Route
+	route  *Endpoint
 	end    *endpoint         // nil unless Sluice has an endpoint at the path
 	params [maxParams][]byte // values of the pattern's {…}, in order
 
@@ -150,7 +150,7 @@ func (e *Edge) locate(a arrival, to *destination) {
 }
 
 // kindOfRoute returns the kind of a request for one of Sluice's own routes, and its problem if that is KindInvalid.
-func (e *Edge) kindOfRoute(a arrival, r *Route) (Kind, *web.Problem) {
+func (e *Edge) kindOfRoute(a arrival, r *Endpoint) (Kind, *web.Problem) {
 	switch {
 	case r.Layer == LayerNone:
 		return KindProbe, nil

@@ -43,11 +43,11 @@ func (c *ConsoleConfig) isHost(host []byte) bool {
 const consolePattern = console.Path + "*"
 
 // servesConsole reports whether r is the route of the console's pages. r may be nil.
-func servesConsole(r *Route) bool { return r != nil && r.Pattern == consolePattern }
+func servesConsole(r *Endpoint) bool { return r != nil && r.Pattern == consolePattern }
 
 // MountConsole sets the handler of the console's pages. On hosts without the API, they give way to gateway routes.
 func (e *Edge) MountConsole(handle Handler) {
-	r := &Route{Method: "GET", Pattern: consolePattern, Handle: handle, Layer: LayerDocuments, Query: AnyQuery, Yields: true, AnyHost: true}
+	r := &Endpoint{Method: "GET", Pattern: consolePattern, Handle: handle, Layer: LayerDocuments, Query: AnyQuery, Yields: true, AnyHost: true}
 	r.stats = e.requests.Route(r.Pattern, r.Method, groupOf(r))
 	e.yielding.Add(r.Method, r.Pattern, r)
 }

@@ -24,7 +24,7 @@ type world struct {
 	*apitest.API
 	config authapi.Config
 	store  *credential.Store
-	set    *policy.Set // like the server's first
+	set    *policy.Settings // like the server's first
 	ids    int
 }
 

@@ -102,7 +102,7 @@ func (e *Edge) IdentityHeaderNames() []string {
 }
 
 // describedRoute is the row of checks that do not come over HTTP.
-var describedRoute = &Route{Method: "ANY", Pattern: "check of a described request", Handle: handleVerify, Layer: LayerAll, Auth: AuthRule, verify: dialectDescribed}
+var describedRoute = &Endpoint{Method: "ANY", Pattern: "check of a described request", Handle: handleVerify, Layer: LayerAll, Auth: AuthRule, verify: dialectDescribed}
 
 // CheckDescribed runs the forward-auth check for d, with the same code as the HTTP endpoints. The caller is trusted. Safe for
 // concurrent use.

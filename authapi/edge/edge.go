@@ -1,6 +1,6 @@
 // Package edge handles every request first. It determines who the caller is, what the request costs, and whether it may continue.
 //
-// Start with serve.go, which lists the stages of a request. Other packages give their endpoints to [Edge.Mount] as [Route] values, and their
+// Start with serve.go, which lists the stages of a request. Other packages give their endpoints to [Edge.Mount] as [Endpoint] values, and their
 // handlers get a [Call]. The gateway is a [Proxy]. The forward-auth check is in verify.go, and the package browser has
 // CORS and cookies.
 //
@@ -131,7 +131,7 @@ func New(cfg Config) (*Edge, error) {
 }
 
 // Mount sets the API's own routes. Call it once, before the first request. It panics if two routes have the same method and pattern.
-func (e *Edge) Mount(routes []Route) {
+func (e *Edge) Mount(routes []Endpoint) {
 	for i := range routes {
 		r := &routes[i]
 		r.stats = e.requests.Route(r.Pattern, r.Method, groupOf(r))
@@ -148,7 +148,7 @@ func (e *Edge) Mount(routes []Route) {
 
 // routing is one version of the settings together with the proxies of its routes. It is immutable.
 type routing struct {
-	live     *policy.Set
+	live     *policy.Settings
 	gateways map[*route.CompiledRoute]gatewayRow
 	// credentialHeaders are the headers that routes name for credentials, in lower case.
 	credentialHeaders map[string]bool
@@ -159,16 +159,16 @@ type routing struct {
 
 // gatewayRow is how a route with upstreams is served.
 type gatewayRow struct {
-	row   *Route // names it in logs and metrics
+	row   *Endpoint // names it in logs and metrics
 	proxy Proxy
 }
 
 // Use puts a set of settings into force, together with a proxy for each of its routes that has upstreams. Call it before the first request
 // and at each change; calls must not overlap. Requests that are already admitted finish with the previous set.
-func (e *Edge) Use(set *policy.Set, proxies map[*route.CompiledRoute]Proxy) {
+func (e *Edge) Use(set *policy.Settings, proxies map[*route.CompiledRoute]Proxy) {
 	next := &routing{live: set, gateways: make(map[*route.CompiledRoute]gatewayRow, len(proxies))}
 	for r, proxy := range proxies {
-		next.gateways[r] = gatewayRow{&Route{Method: "ANY", Pattern: "route " + r.Name, Auth: AuthRule, Layer: LayerAll}, proxy}
+		next.gateways[r] = gatewayRow{&Endpoint{Method: "ANY", Pattern: "route " + r.Name, Auth: AuthRule, Layer: LayerAll}, proxy}
 	}
 	next.vary = varyLists(set.Routes())
 	next.servesMetadata = slices.ContainsFunc(next.live.Routes(), (*route.CompiledRoute).ServesMetadata)
@@ -191,4 +191,4 @@ func (e *Edge) Use(set *policy.Set, proxies map[*route.CompiledRoute]Proxy) {
 }
 
 // Live returns the settings in force.
-func (e *Edge) Live() *policy.Set { return e.routing.Load().live }
+func (e *Edge) Live() *policy.Settings { return e.routing.Load().live }

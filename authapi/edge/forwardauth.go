@@ -162,7 +162,7 @@ func (d *forwardedRequest) one(h *header.Request, kind header.Kind) []byte {
 }
 
 // Need finds what the described request needs. sites, open and noPreflights are as in [route.Request].
-func (d *forwardedRequest) Need(set *policy.Set, sites *route.Sites, client *header.Request, open, noPreflights bool) route.Requirement {
+func (d *forwardedRequest) Need(set *policy.Settings, sites *route.Sites, client *header.Request, open, noPreflights bool) route.Requirement {
 	switch {
 	case d.twice != "":
 		return route.Requirement{Bad: route.Unclear("no_route", d.twice+" occurs more than once")}

@@ -21,7 +21,7 @@ var telltalePatterns = []string{
 }
 
 // isTelltale reports whether a request for r is probably meant for Sluice, on whichever host it arrives.
-func isTelltale(r *Route) bool {
+func isTelltale(r *Endpoint) bool {
 	return slices.ContainsFunc(telltalePatterns, func(prefix string) bool { return strings.HasPrefix(r.Pattern, prefix) })
 }
 

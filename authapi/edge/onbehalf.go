@@ -19,7 +19,7 @@ import (
 
 // Check describes a request that a service has received from its own client.
 type Check struct {
-	Settings   *policy.Set       // that the credential was looked up with
+	Settings   *policy.Settings  // that the credential was looked up with
 	Credential *credential.Entry // nil if the look-up failed
 	Failure    error             // why it failed
 	Hash       [32]byte          // SHA-256 of the credential as sent

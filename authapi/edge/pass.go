@@ -25,7 +25,7 @@ type Pass struct {
 	from      conn.Client
 	owner     string // as the upstream was told
 	// How long the result holds.
-	live    uint64 // policy.Set.Seq
+	live    uint64 // policy.Settings.Seq
 	known   bool   // the client showed a credential; epoch and validTo belong to it
 	epoch   uint64
 	validTo int64         // Unix milliseconds

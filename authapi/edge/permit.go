@@ -25,7 +25,7 @@ func (c *Call) permit() error {
 
 // caller is who makes a request, as far as permissions depend on it.
 type caller struct {
-	settings   *policy.Set
+	settings   *policy.Settings
 	principal  *credential.Principal
 	credential *credential.Entry // nil for anonymous
 }
@@ -33,7 +33,7 @@ type caller struct {
 func (c *Call) caller() caller { return caller{c.Settings, c.Principal, c.Credential} }
 
 // permitOwn returns why the caller may not use one of Sluice's own routes.
-func (c caller) permitOwn(r *Route) error {
+func (c caller) permitOwn(r *Endpoint) error {
 	method := c.principal.Method
 	switch {
 	case r.Auth == AuthNone:
@@ -53,7 +53,7 @@ func (c caller) permitOwn(r *Route) error {
 }
 
 // permitForeign is permitOwn for a token of another issuer.
-func (c caller) permitForeign(r *Route) error {
+func (c caller) permitForeign(r *Endpoint) error {
 	switch {
 	case r.Customers && c.principal.Owner != "":
 	case !r.Foreign:

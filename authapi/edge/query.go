@@ -19,7 +19,7 @@ var PageQuery = []string{"limit", "cursor"}
 func (c *Call) Query(name string) string { return string(c.HTTP.QueryArgs().Peek(name)) }
 
 // checkQuery applies [web.CheckQuery], unless the route takes any query.
-func (r *Route) checkQuery(uri *fasthttp.URI) error {
+func (r *Endpoint) checkQuery(uri *fasthttp.URI) error {
 	if len(uri.QueryString()) == 0 || slices.Equal(r.Query, AnyQuery) {
 		return nil
 	}

@@ -6,7 +6,7 @@ import (
 )
 
 // groupOf is the group of one of Sluice's own routes.
-func groupOf(r *Route) routeGroup {
+func groupOf(r *Endpoint) routeGroup {
 	switch {
 	case r.verify != 0:
 		return groupVerify

@@ -25,8 +25,8 @@ const (
 )
 
 // ResourceRoutes returns the routes of the protected resources' metadata.
-func ResourceRoutes() []Route {
-	return []Route{
+func ResourceRoutes() []Endpoint {
+	return []Endpoint{
 		{Method: "GET", Pattern: resourcePath, Handle: handleResource, Query: AnyQuery, Layer: LayerDocuments, Yields: true, AnyHost: true},
 		{Method: "GET", Pattern: resourcePath + "/*", Handle: handleResource, Query: AnyQuery, Layer: LayerDocuments, Yields: true, AnyHost: true},
 	}
@@ -145,7 +145,7 @@ func (e *Edge) nameResourceMetadata(c *Call, p *web.Problem) {
 }
 
 // keepsMetadata reports whether Sluice serves a document at this host and path, although the gateway route winner covers them.
-func keepsMetadata(set *policy.Set, winner *route.CompiledRoute, host, path []byte) bool {
+func keepsMetadata(set *policy.Settings, winner *route.CompiledRoute, host, path []byte) bool {
 	if winner.Host() == "" || !bytes.HasPrefix(path, []byte(resourcePath)) {
 		return false
 	}
@@ -191,7 +191,7 @@ func (e *Edge) calledOrigin(c *Call, d *forwardedRequest) (scheme, host string) 
 }
 
 // audienceScheme returns the scheme of the first audience that is an HTTP URL with this host name, or "". name is in lower case.
-func audienceScheme(set *policy.Set, name string) string {
+func audienceScheme(set *policy.Settings, name string) string {
 	for _, audience := range set.Audiences() {
 		scheme, rest, _ := strings.Cut(strings.ToLower(audience.Name), "://")
 		host, _, _ := strings.Cut(rest, "/")

@@ -82,6 +82,6 @@ func TestReset_OfARefusalIsWhenItPasses(t *testing.T) {
 	}
 }
 
-type fixedSet struct{ set *policy.Set }
+type fixedSet struct{ set *policy.Settings }
 
-func (f fixedSet) Live() *policy.Set { return f.set }
+func (f fixedSet) Live() *policy.Settings { return f.set }

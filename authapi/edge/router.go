@@ -25,18 +25,18 @@ type routeTree struct {
 
 // endpoint is what one pattern serves, by method.
 type endpoint struct {
-	Any     *Route // the route for all methods, if there is one
+	Any     *Endpoint // the route for all methods, if there is one
 	methods []methodRoute
 	Allow   string // the Allow header of a 405
 }
 
 type methodRoute struct {
 	method string
-	route  *Route
+	route  *Endpoint
 }
 
 // Add adds a route. It panics on a table that contradicts itself, which any test would find.
-func (n *routeTree) Add(method, pattern string, r *Route) {
+func (n *routeTree) Add(method, pattern string, r *Endpoint) {
 	root, rest, params := n, pattern, 0
 	for rest != "" {
 		rest = rest[1:] // the slash
@@ -87,7 +87,7 @@ func (n *routeTree) Add(method, pattern string, r *Route) {
 	}
 }
 
-func (e *endpoint) put(method, pattern string, r *Route) {
+func (e *endpoint) put(method, pattern string, r *Endpoint) {
 	if method == "ANY" {
 		if e.Any != nil {
 			panic("router: two routes for " + pattern)
@@ -111,7 +111,7 @@ func (e *endpoint) put(method, pattern string, r *Route) {
 }
 
 // Pick finds the route for a method, nil if the endpoint has none.
-func (e *endpoint) Pick(method []byte) *Route {
+func (e *endpoint) Pick(method []byte) *Endpoint {
 	for i := range e.methods {
 		m := e.methods[i].method
 		if string(method) == m || m == "GET" && string(method) == "HEAD" {

@@ -48,11 +48,11 @@ const (
 	LayerReports Layer = 8
 )
 
-// Route is one row of the API: what a method on a path does and needs.
+// Endpoint is one row of the API: what a method on a path does and needs.
 //
 // A pattern is a path whose segments are literals or "{name}"; a last segment "*" takes the rest of the path, which may
 // be empty. Literals win over names. A route for GET serves HEAD too.
-type Route struct {
+type Endpoint struct {
 	Method  string // "ANY" for all
 	Pattern string
 	Handle  Handler

@@ -72,7 +72,7 @@ type Sampled struct {
 var SampleTime = time.Date(2030, time.January, 1, 0, 0, 0, 0, time.UTC)
 
 // NewSampler returns a Sampler for a set that is not in force anywhere, because the samples add to the set's counters.
-func NewSampler(set *policy.Set, auth apiconfig.Auth, listener apiconfig.HTTP, console ConsoleConfig) (*Sampler, error) {
+func NewSampler(set *policy.Settings, auth apiconfig.Auth, listener apiconfig.HTTP, console ConsoleConfig) (*Sampler, error) {
 	clock, log := func() time.Time { return SampleTime }, slog.New(slog.DiscardHandler)
 	store, err := credential.New(credential.Config{Limits: policy.Unspent{}, Auth: auth, HTTP: listener})
 	if err != nil {

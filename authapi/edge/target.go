@@ -136,7 +136,7 @@ func everywhere(e *endpoint) bool {
 
 // ping returns the health check that responds to OPTIONS for a path, which is how some balancers ask: HAProxy's "option httpchk" sends
 // OPTIONS / if nothing else is said, and means the whole server. It returns nil for other paths.
-func (e *Edge) ping(path []byte) *Route {
+func (e *Edge) ping(path []byte) *Endpoint {
 	if string(path) == "/" {
 		path = []byte("/readyz")
 	}

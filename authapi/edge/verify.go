@@ -12,8 +12,8 @@ import (
 )
 
 // VerifyRoutes returns the routes of the forward-auth check.
-func VerifyRoutes() []Route {
-	return []Route{
+func VerifyRoutes() []Endpoint {
+	return []Endpoint{
 		{Method: "ANY", Pattern: verifyPath, Handle: handleVerify, Layer: LayerAll, Query: AnyQuery, Auth: AuthRule, verify: dialectForwarded},
 		{Method: "ANY", Pattern: nginxPath, Handle: handleVerify, Layer: LayerAll, Query: AnyQuery, Auth: AuthRule, verify: dialectNginx},
 		{Method: "ANY", Pattern: envoyPath + "/*", Handle: handleVerify, Layer: LayerAll, Query: AnyQuery, Auth: AuthRule, verify: dialectEnvoy},

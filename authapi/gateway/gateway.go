@@ -146,7 +146,7 @@ func (r *proxy) Serve(c *edge.Call) error { return r.gateway.proxy(c, r) }
 // Configure returns a proxy for each route of set that has upstreams. A route whose upstreams have not changed keeps their
 // connections, health and counters. Call retire once the proxies are in force: it closes the idle connections that no route
 // needs any more. Calls must not overlap.
-func (g *Gateway) Configure(set *policy.Set) (proxies map[*route.CompiledRoute]edge.Proxy, retire func()) {
+func (g *Gateway) Configure(set *policy.Settings) (proxies map[*route.CompiledRoute]edge.Proxy, retire func()) {
 	last := *g.proxies.Load()
 	var next []*proxy
 	proxies = map[*route.CompiledRoute]edge.Proxy{}

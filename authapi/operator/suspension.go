@@ -203,7 +203,7 @@ func (s *Service) usableMemberships(userID string) []state.Membership {
 }
 
 // getsIn reports whether a member's session passes a route that needs a credential. Without routes, that is a check without a scope.
-func (s *Service) getsIn(set *policy.Set, m state.Membership) bool {
+func (s *Service) getsIn(set *policy.Settings, m state.Membership) bool {
 	org, err := s.cfg.State.Organization(m.OrganizationID)
 	if err != nil || org == nil || org.DisabledAt != 0 {
 		return false
@@ -248,7 +248,7 @@ func (s *Service) canCreateOrganization(m state.Membership) bool {
 }
 
 // guardedRoutesOf returns the sorted names of the routes that need a credential, and admit this holder.
-func guardedRoutesOf(set *policy.Set, holder *policy.Holder) (names []string) {
+func guardedRoutesOf(set *policy.Settings, holder *policy.Holder) (names []string) {
 	for _, r := range set.Routes() {
 		r.EachRule(func(_ []string, rule *route.Rule) {
 			unmet, _ := policy.Unmet(set, holder, rule)

@@ -45,15 +45,15 @@ func (d *Decision) addressLimits() addressLimits {
 }
 
 // IPv6Prefix returns the length of the IPv6 networks that count as one address.
-func (set *Set) IPv6Prefix() int { return set.policies.ipv6Prefix }
+func (set *Settings) IPv6Prefix() int { return set.policies.ipv6Prefix }
 
 // AddressKey is [web.AddressKey] with the prefix of these settings.
-func (set *Set) AddressKey(addr netip.Addr, buf *[16]byte) []byte {
+func (set *Settings) AddressKey(addr netip.Addr, buf *[16]byte) []byte {
 	return web.AddressKey(addr, set.policies.ipv6Prefix, buf)
 }
 
 // exempts reports whether an address is in LimitConfig.ExemptNetworks. An unknown address is not.
-func (set *Set) exempts(addr netip.Addr) bool {
+func (set *Settings) exempts(addr netip.Addr) bool {
 	for _, network := range set.policies.exemptNetworks {
 		if network.Contains(addr.Unmap().WithZone("")) {
 			return !addr.IsUnspecified()

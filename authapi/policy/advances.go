@@ -67,7 +67,7 @@ func (r *runningAdvances) sum(bucket *limiter.BucketID, now int64) (units int64)
 
 // RunningAdvances returns the units that this node's running requests and open holds have taken from a rate's bucket. now is in Unix
 // seconds.
-func RunningAdvances(set *Set, bucket limiter.BucketID, now int64) int64 {
+func RunningAdvances(set *Settings, bucket limiter.BucketID, now int64) int64 {
 	return set.advances.sum(&bucket, now)
 }
 

@@ -9,7 +9,7 @@ import (
 	"sluice/authapi/web"
 )
 
-// This file says at which routes the tokens of other issuers are valid. That is a part of the Set, and not of a cached token, so it
+// This file says at which routes the tokens of other issuers are valid. That is a part of the Settings, and not of a cached token, so it
 // changes in the same instant as the routes.
 
 // Audience stands for the tokens of one issuer that have one of its configured audiences.
@@ -26,7 +26,7 @@ type Audience struct {
 }
 
 // UseIssuers gives the set the other issuers. Call it only before the set is in use.
-func (set *Set) UseIssuers(list []issuer.Settings) {
+func (set *Settings) UseIssuers(list []issuer.Settings) {
 	set.SetIssuers(len(list) > 0)
 	for _, s := range list {
 		for i, name := range s.Audience {
@@ -49,7 +49,7 @@ func (set *Set) UseIssuers(list []issuer.Settings) {
 }
 
 // Audiences returns the audiences of all issuers, in the order of the settings. The caller must not change them.
-func (set *Set) Audiences() []Audience { return set.audiences }
+func (set *Settings) Audiences() []Audience { return set.audiences }
 
 // ValidAt reports whether the issuer's routes include r, which is nil for a request without a route. They include a child that
 // has inherited the rules of one of them.
@@ -73,7 +73,7 @@ func (a *Audience) includes(t *issuer.Token) bool {
 // TokenValidAt reports whether one of a token's audiences is valid at r, which may be nil. It allocates nothing.
 //
 // An audience that the set does not know is valid nowhere. New issuers come into force an instant before the set that has their routes.
-func (set *Set) TokenValidAt(t *issuer.Token, r *route.CompiledRoute) bool {
+func (set *Settings) TokenValidAt(t *issuer.Token, r *route.CompiledRoute) bool {
 	for i := range set.audiences {
 		if a := &set.audiences[i]; a.includes(t) && a.ValidAt(r) {
 			return true
@@ -83,7 +83,7 @@ func (set *Set) TokenValidAt(t *issuer.Token, r *route.CompiledRoute) bool {
 }
 
 // RoutesSetting returns the routes of a token's audiences, as the cause of a refusal.
-func (set *Set) RoutesSetting(t *issuer.Token) (s web.Setting) {
+func (set *Settings) RoutesSetting(t *issuer.Token) (s web.Setting) {
 	for i := range set.audiences {
 		if a := &set.audiences[i]; a.includes(t) && a.setting != s {
 			s = s.And(a.setting)

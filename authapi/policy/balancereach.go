@@ -6,7 +6,7 @@ import (
 )
 
 // IsLive reports whether a balance holds real credits. It does unless its policy counts only test keys.
-func (set *Set) IsLive(name quota.BalanceName) bool {
+func (set *Settings) IsLive(name quota.BalanceName) bool {
 	for _, l := range set.policies.configured {
 		if l.Stored == name.Policy {
 			return emptyOrHas(l.environments, state.EnvLive)
@@ -17,7 +17,7 @@ func (set *Set) IsLive(name quota.BalanceName) bool {
 
 // OutOfReach returns why a key may neither read a balance of its organization nor state a cost for it, or "". The key's own
 // requests may still spend the balance. test and owner describe the key.
-func (set *Set) OutOfReach(name quota.BalanceName, test bool, owner string) string {
+func (set *Settings) OutOfReach(name quota.BalanceName, test bool, owner string) string {
 	switch {
 	case test && set.IsLive(name):
 		return "a test key cannot state a cost for a live balance; use a live key, or give the policy environments = [\"test\"]"

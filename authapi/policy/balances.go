@@ -36,7 +36,7 @@ func chargeOrder(r limiter.Rule) int {
 func (p *Limit) BalanceBy() string { return string(p.by[0]) }
 
 // BalancePolicies returns the policies for balances.
-func (set *Set) BalancePolicies() []*Limit {
+func (set *Settings) BalancePolicies() []*Limit {
 	return slices.DeleteFunc(slices.Clone(set.policies.configured), func(p *Limit) bool { return !p.IsBalance() })
 }
 

@@ -13,7 +13,7 @@ import (
 // This file closes what the findings in stored settings leave open. Whoever checks the settings says which barriers they need.
 
 // UseBarriers gives the set its barriers. They must come from a set with the same routes. Call it only before the set is in use.
-func (set *Set) UseBarriers(barriers []route.Barrier) {
+func (set *Settings) UseBarriers(barriers []route.Barrier) {
 	set.barriers = nil
 	if len(barriers) == 0 {
 		return
@@ -26,7 +26,7 @@ func (set *Set) UseBarriers(barriers []route.Barrier) {
 }
 
 // Requirement returns what a request to r with this method has to meet, whichever path it has. See [route.CompiledRoute.Requirement].
-func (set *Set) Requirement(r *route.CompiledRoute, method []byte) route.Requirement {
+func (set *Settings) Requirement(r *route.CompiledRoute, method []byte) route.Requirement {
 	n := r.Requirement(method)
 	if set.barriers != nil {
 		set.raiseBarriers(&n, nil)
@@ -35,7 +35,7 @@ func (set *Set) Requirement(r *route.CompiledRoute, method []byte) route.Require
 }
 
 // raiseBarriers adds the barriers of every route that the request may be for. path is nil if it is not known.
-func (set *Set) raiseBarriers(n *route.Requirement, path []byte) {
+func (set *Settings) raiseBarriers(n *route.Requirement, path []byte) {
 	raise := func(r *route.CompiledRoute) {
 		for _, b := range set.barriers[r.Slot()] {
 			if b.Covers(path, &n.Methods) {
@@ -54,7 +54,7 @@ func (set *Set) raiseBarriers(n *route.Requirement, path []byte) {
 }
 
 // BarrierWithoutRoute returns the barrier that keeps a token from checks without a route, or nil.
-func (set *Set) BarrierWithoutRoute(t *issuer.Token) *route.Barrier {
+func (set *Settings) BarrierWithoutRoute(t *issuer.Token) *route.Barrier {
 	if set.barriers == nil {
 		return nil
 	}
@@ -67,7 +67,7 @@ func (set *Set) BarrierWithoutRoute(t *issuer.Token) *route.Barrier {
 }
 
 // stops reports whether a barrier keeps a valid credential out.
-func (set *Set) stops(b *route.Barrier, h *Holder) bool {
+func (set *Settings) stops(b *route.Barrier, h *Holder) bool {
 	switch {
 	case b.Own && h.Token != nil:
 		return false
@@ -96,9 +96,9 @@ const maxBarriers = 256
 
 // BypassBarriers returns the barriers that make the requests on each way around a guard meet that guard.
 //
-// [Set.Bypasses] lets a route stand for the similar ones below it, because its cure would make them findings. Until then they are
+// [Settings.Bypasses] lets a route stand for the similar ones below it, because its cure would make them findings. Until then they are
 // ways too. So the search is repeated, and a route that has a way no longer stands for others.
-func (set *Set) BypassBarriers() []route.Barrier {
+func (set *Settings) BypassBarriers() []route.Barrier {
 	s := newBypassSearch(set)
 	evading := map[[2]*route.CompiledRoute]bool{}
 	evades := func(r, guarded *route.CompiledRoute) bool { return evading[[2]*route.CompiledRoute{r, guarded}] }

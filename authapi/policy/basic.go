@@ -15,7 +15,7 @@ const nameOwn = policyAPIKey + ".own"
 
 // ownApart returns a key's own limit under nameOwn, or nil if limit stands for it. limit is the result of [keyLimits.of]. If a route is
 // free of the basic limit, a key can get more than that, so its own limit must count at all routes.
-func (l *keyLimits) ownApart(set *Set, p *Payer, limit *Limit) *Limit {
+func (l *keyLimits) ownApart(set *Settings, p *Payer, limit *Limit) *Limit {
 	if !set.policies.freeRoutes || p.own.Window == 0 || limit.Rule == p.own {
 		return nil
 	}

@@ -27,7 +27,7 @@ type Bypass struct {
 }
 
 // Bypasses returns the ways around the guards of the routes: at most one for each two routes and kind of guard.
-func (set *Set) Bypasses() iter.Seq[Bypass] {
+func (set *Settings) Bypasses() iter.Seq[Bypass] {
 	return func(yield func(Bypass) bool) {
 		s := newBypassSearch(set)
 		var pair [2]*route.CompiledRoute
@@ -79,7 +79,7 @@ type toll struct {
 	named    []string         // the nearest among the route and its ancestors that each policy names, even if it charges nothing
 }
 
-func newBypassSearch(set *Set) *bypassSearch {
+func newBypassSearch(set *Settings) *bypassSearch {
 	s := &bypassSearch{admitted: map[*route.Rule]*big.Int{}, routes: make([]tolls, len(set.Routes())+1)}
 	s.callers = []route.Caller{{Layer: policyAnonymous, Environment: state.EnvLive}}
 	for _, plan := range append(set.Plans(), "") {

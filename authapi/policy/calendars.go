@@ -12,7 +12,7 @@ import (
 //
 // A policy by key alone is not among them, although an owner's plan sets its limit. A limit may change while its bucket is in use.
 // But a new billing day must reschedule the stored quotas, and the index lists a quota under its owner only if it counts by owner.
-func (set *Set) OwnerCalendars() iter.Seq2[string, calendar.Window] {
+func (set *Settings) OwnerCalendars() iter.Seq2[string, calendar.Window] {
 	return func(yield func(string, calendar.Window) bool) {
 		for _, p := range set.policies.configured {
 			w, ok := p.Rule.Calendar()

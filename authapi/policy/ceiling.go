@@ -23,7 +23,7 @@ const nameCeiling = policyAPIKey + ".ceiling"
 //
 // A capped key always spends from the plan's bucket, however low its own limit is. A new window means a new bucket, so otherwise a
 // customer could get a fresh limit by changing the window.
-func (set *Set) KeyPayer(k *Key) Payer {
+func (set *Settings) KeyPayer(k *Key) Payer {
 	p := Payer{
 		key: k.First.KeyID, self: k.ID, shared: k.Shared, narrower: k.Narrower,
 		organization: k.Organization, organizationTenant: k.Tenant, seller: k.Seller, owner: k.Owner,
@@ -78,7 +78,7 @@ func (l *keyLimits) of(p *Payer, now int64) (limit, ceiling *Limit) {
 }
 
 // ownRule returns the rule of a key's own limit. ok is false if the key has none.
-func (set *Set) ownRule(l state.KeyLimit) (own limiter.Rule, ok bool) {
+func (set *Settings) ownRule(l state.KeyLimit) (own limiter.Rule, ok bool) {
 	own = limiter.Rule{Limit: l.RateLimit, Window: l.RateWindow, Algorithm: set.policies.apiKey.Rule.Algorithm}
 	if _, ok := own.Calendar(); ok {
 		own.Algorithm = limiter.FixedWindow
@@ -90,7 +90,7 @@ func (set *Set) ownRule(l state.KeyLimit) (own limiter.Rule, ok bool) {
 }
 
 // underCeiling reports whether the plan's limit applies besides a key's own.
-func (set *Set) underCeiling(l state.KeyLimit, organizationID string, group *policyGroup) bool {
+func (set *Settings) underCeiling(l state.KeyLimit, organizationID string, group *policyGroup) bool {
 	exempt := &set.policies.keyCeiling
 	if !l.RateCapped || slices.Contains(exempt.ExemptOrganizations, organizationID) {
 		return false
@@ -109,7 +109,7 @@ type LimitInForce struct {
 
 // LimitsInForce returns the limits of a key, its makers and its plan, the tightest in the long run first. It leaves out a limit that
 // cannot be reached because of another one.
-func (set *Set) LimitsInForce(k *state.APIKey, a Account) (inForce []LimitInForce) {
+func (set *Settings) LimitsInForce(k *state.APIKey, a Account) (inForce []LimitInForce) {
 	p := set.KeyPayer(KeyOf(k, a))
 	plan := p.terms.apply(p.policy, a.Now.UnixMilli(), new(packedLimit))
 	first, narrower := k.Limits()
@@ -143,7 +143,7 @@ func (set *Set) LimitsInForce(k *state.APIKey, a Account) (inForce []LimitInForc
 }
 
 // keyPlan returns the limit of an organization's plan, or the layer's limit without a plan, and the other policies of its keys.
-func (set *Set) keyPlan(plan string) (*Limit, *policyGroup) {
+func (set *Settings) keyPlan(plan string) (*Limit, *policyGroup) {
 	limit := set.policies.keyPlans[plan]
 	if limit != nil {
 		return limit, set.policies.keys[plan]
@@ -152,7 +152,7 @@ func (set *Set) keyPlan(plan string) (*Limit, *policyGroup) {
 }
 
 // AbovePlan reports whether a key may send more than its plan allows, in the long run or at once.
-func (set *Set) AbovePlan(k *state.APIKey, a Account) bool {
+func (set *Settings) AbovePlan(k *state.APIKey, a Account) bool {
 	p := set.KeyPayer(KeyOf(k, a))
 	if p.own.Window == 0 || p.capped {
 		return false

@@ -27,7 +27,7 @@ var (
 
 // gathering names the charges of requests to one route, without spending.
 type gathering struct {
-	set    *policy.Set
+	set    *policy.Settings
 	limits *limitstest.Limits
 	policy.Decision
 }

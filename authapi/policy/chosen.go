@@ -109,12 +109,12 @@ func (d *Decision) noteAmbiguous(p *Limit, counted bool) {
 }
 
 // CountsByHeader reports whether a policy counts or selects by the header with this name, in any spelling.
-func (set *Set) CountsByHeader(name string) bool {
+func (set *Settings) CountsByHeader(name string) bool {
 	return slices.ContainsFunc(set.policies.chosen, func(d Dimension) bool { return route.Choice(d).Reads(name) })
 }
 
 // CountsByChoice reports whether the policy with this name counts or selects by a value that the caller chooses.
-func (set *Set) CountsByChoice(policy string) bool {
+func (set *Settings) CountsByChoice(policy string) bool {
 	p := set.Configured(policy)
 	return p != nil && p.readsChoice()
 }
@@ -133,14 +133,14 @@ func cutValue(text string) (d Dimension, value string, ok bool) {
 }
 
 // NamesValue reports whether a text is "host:VALUE" or one such as "header:NAME=VALUE", and a policy depends on that.
-func (set *Set) NamesValue(text string) bool {
+func (set *Settings) NamesValue(text string) bool {
 	d, _, ok := cutValue(text)
 	return ok && slices.Contains(set.policies.chosen, d)
 }
 
 // ExplainValue returns the buckets of a text for which NamesValue is true. An empty value stands for the requests that have none.
 // Of the values, only a host is part of the subject's ID. The others may be secrets, and resets are audited.
-func (set *Set) ExplainValue(limits Limits, text string) (Subject, error) {
+func (set *Settings) ExplainValue(limits Limits, text string) (Subject, error) {
 	d, value, _ := cutValue(text)
 	out := Subject{Kind: KindValue, ID: string(d)}
 	if d == route.ChoiceHost {
@@ -160,7 +160,7 @@ func (set *Set) ExplainValue(limits Limits, text string) (Subject, error) {
 }
 
 // valueBuckets returns the buckets in which p counts a value. Its routes may give a segment different normal forms.
-func (set *Set) valueBuckets(limits Limits, p *Limit, what route.Choice, value string) (list []SubjectBucket) {
+func (set *Settings) valueBuckets(limits Limits, p *Limit, what route.Choice, value string) (list []SubjectBucket) {
 	kind, name := what.Cut()
 	for _, r := range set.Routes() {
 		neverHasValue := kind == route.ChoicePath && value != "" && !r.HasSegment(name)

@@ -70,7 +70,7 @@ func (d *decisions) note(index int, bucket *limiter.BucketID, v *limiter.Verdict
 
 // Decisions returns the counts of all enforced policies, in a stable order. They include the sign-in guard, as sign_in_*. Safe
 // for concurrent use.
-func (set *Set) Decisions() []DecisionCount {
+func (set *Settings) Decisions() []DecisionCount {
 	d := set.decisions
 	out := make([]DecisionCount, 0, len(d.names))
 	for i, name := range d.names {

@@ -44,7 +44,7 @@ const (
 var usualMethods = []string{http.MethodGet, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete}
 
 // Coverage returns the callers that a route admits, and how each pays.
-func (set *Set) Coverage(r *route.CompiledRoute) map[Caller]Payment {
+func (set *Settings) Coverage(r *route.CompiledRoute) map[Caller]Payment {
 	plans := append(set.Plans(), "")
 	coverage := map[Caller]Payment{}
 	for _, method := range usualMethods {
@@ -63,7 +63,7 @@ func (set *Set) Coverage(r *route.CompiledRoute) map[Caller]Payment {
 
 // UncountedWarning returns a warning if a change of plan lets a kind of caller pass routes without the quota or balance that has
 // counted it there. A quota does not make up for a balance. Otherwise it returns "".
-func UncountedWarning(set *Set, kind string, before, after Account) string {
+func UncountedWarning(set *Settings, kind string, before, after Account) string {
 	was, now := set.termsOf(before).plan, set.termsOf(after).plan
 	if was == now {
 		return ""
@@ -103,8 +103,8 @@ func UncountedWarning(set *Set, kind string, before, after Account) string {
 }
 
 // UnpaidBesideStatedCosts returns the routes at which a caller can POST for free to an upstream, although a quota or a balance charges
-// that caller what the upstream's responses state at another route. They are in the order of [Set.Routes].
-func UnpaidBesideStatedCosts(set *Set) (unpaid []*route.CompiledRoute) {
+// that caller what the upstream's responses state at another route. They are in the order of [Settings.Routes].
+func UnpaidBesideStatedCosts(set *Settings) (unpaid []*route.CompiledRoute) {
 	sold := slices.DeleteFunc(slices.Clone(set.Routes()), func(r *route.CompiledRoute) bool { return !set.chargesStatedCosts(r) })
 	for _, r := range set.Routes() {
 		if slices.ContainsFunc(sold, func(paid *route.CompiledRoute) bool { return r.SharesUpstream(paid) && set.postsForFree(r, paid) }) {
@@ -115,7 +115,7 @@ func UnpaidBesideStatedCosts(set *Set) (unpaid []*route.CompiledRoute) {
 }
 
 // chargesStatedCosts reports whether a quota or a balance reads costs from the responses of a route.
-func (set *Set) chargesStatedCosts(r *route.CompiledRoute) bool {
+func (set *Settings) chargesStatedCosts(r *route.CompiledRoute) bool {
 	return slices.ContainsFunc(set.policies.configured, func(p *Limit) bool {
 		if p.prices == nil || p.Shadow || !p.sells() || !p.hasRoute(r.Name) {
 			return false
@@ -126,7 +126,7 @@ func (set *Set) chargesStatedCosts(r *route.CompiledRoute) bool {
 }
 
 // postsForFree reports whether a caller who pays for a POST at the route paid can send one to r without paying.
-func (set *Set) postsForFree(r, paid *route.CompiledRoute) bool {
+func (set *Settings) postsForFree(r, paid *route.CompiledRoute) bool {
 	free, sold := r.Requirement([]byte(http.MethodPost)), paid.Requirement([]byte(http.MethodPost))
 	reach := route.Reach{Route: paid, Guarded: r}
 	if free.Rule == nil || sold.Rule == nil || reach.Lacks(route.GuardScopes, sold.Rule, free.Rule) || reach.LacksNetworks() {
@@ -146,7 +146,7 @@ func (set *Set) postsForFree(r, paid *route.CompiledRoute) bool {
 
 // payment returns how a kind of caller with a plan ("" for none) pays for a request, or 0 if it is not admitted. The caller has every
 // scope and claim that it can get.
-func (set *Set) payment(need *route.Requirement, kind, plan string) Payment {
+func (set *Settings) payment(need *route.Requirement, kind, plan string) Payment {
 	rule := need.Rule
 	if rule == nil || (!rule.Anonymous && !readsCredential(need, kind)) {
 		return 0
@@ -183,13 +183,13 @@ func readsCredential(need *route.Requirement, kind string) bool {
 }
 
 // canPay reports whether a kind of caller can have each balance that a request spends. Otherwise the request is always refused.
-func (set *Set) canPay(need *route.Requirement, kind, plan string) bool {
+func (set *Settings) canPay(need *route.Requirement, kind, plan string) bool {
 	payer := set.payerOf(kind, plan)
 	return !slices.ContainsFunc(payer.sold(need), payer.lacksBalance)
 }
 
 // payerOf returns the limits of a kind of caller whose organization is a seller, and has this plan.
-func (set *Set) payerOf(kind, plan string) Payer {
+func (set *Settings) payerOf(kind, plan string) Payer {
 	switch kind {
 	case Users, ForeignTokens:
 		return set.MemberPayer("user", &state.Organization{ID: "organization", Seller: true, Plan: plan})
@@ -200,7 +200,7 @@ func (set *Set) payerOf(kind, plan string) Payer {
 }
 
 // sellersKey returns the limits of a key whose organization is a seller, and has this plan.
-func (set *Set) sellersKey(plan, environment string, owned bool) Payer {
+func (set *Settings) sellersKey(plan, environment string, owned bool) Payer {
 	key := &Key{ID: "key", Organization: "organization", Seller: true, Plan: plan, Environment: environment}
 	if owned {
 		key.Owner = "owner"
@@ -232,7 +232,7 @@ func (p *Limit) sells() bool {
 
 // UnsharedPlanWarning returns the warning for giving a plan to one customer, which is ByOrganization or ByOwner. It returns "" if there
 // is no such plan, or if a policy counts the requests of all that customer's keys together.
-func UnsharedPlanWarning(set *Set, plan string, customer Dimension) string {
+func UnsharedPlanWarning(set *Settings, plan string, customer Dimension) string {
 	plan = set.PlanName(plan)
 	shares := func(p *Limit) bool {
 		apart := slices.ContainsFunc(p.by, func(d Dimension) bool { return d != ByOrganization && d != ByOwner && d != ByRoute })

@@ -66,8 +66,8 @@ type Decision struct {
 	Request
 
 	limits Limits
-	live   *Set   // the settings that were in force when the request began
-	payer  *Payer // nil without a valid credential
+	live   *Settings // the settings that were in force when the request began
+	payer  *Payer    // nil without a valid credential
 
 	// The three arrays have one entry for each policy: first the windows, then slots, balances and shadow policies.
 	policies    [mostCharges]*Limit
@@ -108,7 +108,7 @@ type Decision struct {
 func (d *Decision) Reset() { d.Begin(nil, nil, &Request{}) }
 
 // Begin starts the decision about a request. One of the Gather methods comes next.
-func (d *Decision) Begin(limits Limits, set *Set, r *Request) {
+func (d *Decision) Begin(limits Limits, set *Settings, r *Request) {
 	d.Request = *r
 	d.limits = limits
 	d.live = set

@@ -26,11 +26,11 @@ func (p *policies) addDescriptors(rules []DescriptorRule) error {
 }
 
 // HasDomain reports whether any descriptor rule is for this domain.
-func (set *Set) HasDomain(domain string) bool { return set.policies.domains.Has(domain) }
+func (set *Settings) HasDomain(domain string) bool { return set.policies.domains.Has(domain) }
 
 // Descriptor returns the policy of a descriptor. own is the rule that the descriptor brings, nil for none. If the descriptor is
 // unlimited, p is nil and matched is true.
-func (set *Set) Descriptor(domain string, entries []DescriptorEntry, own *limiter.Rule) (p *Limit, matched bool) {
+func (set *Settings) Descriptor(domain string, entries []DescriptorEntry, own *limiter.Rule) (p *Limit, matched bool) {
 	found := set.policies.domains.Find(domain, entries)
 	if found != nil {
 		p = set.policies.descriptors[found.Policy]

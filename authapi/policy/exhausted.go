@@ -43,7 +43,7 @@ func (t *terms) lastingRule(p *Limit, now int64) limiter.Rule {
 
 // ListQuotas fills the empty list with the payer's quotas on all routes, as far as they fit. Those of the request come first.
 // now is in Unix milliseconds.
-func (d *Decision) ListQuotas(list []QuotaLimit, set *Set, p *Payer, now int64) {
+func (d *Decision) ListQuotas(list []QuotaLimit, set *Settings, p *Payer, now int64) {
 	add := func(l *Limit, r limiter.Rule) {
 		if windowless(r) || !r.IsQuota(true) {
 			return

@@ -18,7 +18,7 @@ var childNames = func() (names [state.MaxKeyChain]string) {
 }()
 
 // child returns the limit of p.narrower[i]. It is valid until the next call with the same i.
-func (l *keyLimits) child(set *Set, p *Payer, i int) *Limit {
+func (l *keyLimits) child(set *Settings, p *Payer, i int) *Limit {
 	if l.narrower == nil {
 		l.narrower = new([state.MaxKeyChain]packedLimit)
 	}

@@ -6,7 +6,7 @@ import "sluice/limiter/quota"
 // A subject without an organization counts as an organization by itself.
 //
 // The names contain the issuer and a control character. So they differ from all ids of this cluster and from the names of other issuers.
-func (set *Set) ForeignPayer(issuer, subject, organization string, plans []string) (p Payer) {
+func (set *Settings) ForeignPayer(issuer, subject, organization string, plans []string) (p Payer) {
 	p.user = issuer + quota.ForeignUser + subject
 	p.organization = p.user
 	if organization != "" {

@@ -99,9 +99,9 @@ func GuardBucket(policy string, bucket limiter.BucketID, ofUser bool, mailLimit 
 	return SubjectBucket{}, false
 }
 
-// Attempt is one guess at a password or a code. If [Set.Guard] admits it, the caller must call Refund or Fail.
+// Attempt is one guess at a password or a code. If [Settings.Guard] admits it, the caller must call Refund or Fail.
 type Attempt struct {
-	// Refused has the guards that refused the attempt in [Set.Guard].
+	// Refused has the guards that refused the attempt in [Settings.Guard].
 	Refused []SubjectBucket
 
 	limits Limits
@@ -112,7 +112,7 @@ type Attempt struct {
 }
 
 // PasswordAttempt returns a guess at the password that subject names.
-func (set *Set) PasswordAttempt(limits Limits, from netip.Addr, subject string) *Attempt {
+func (set *Settings) PasswordAttempt(limits Limits, from netip.Addr, subject string) *Attempt {
 	a := &Attempt{limits: limits}
 	for i, g := range guardRules[:passwordGuards] {
 		of := set.guardedAddress(from)
@@ -133,7 +133,7 @@ func (set *Set) PasswordAttempt(limits Limits, from netip.Addr, subject string) 
 
 // guardedAddress returns the subject of a guard by address. Whoever has one IPv6 address has a /64, so a longer prefix would
 // multiply the attempts.
-func (set *Set) guardedAddress(from netip.Addr) []byte {
+func (set *Settings) guardedAddress(from netip.Addr) []byte {
 	return web.AddressKey(from, min(set.IPv6Prefix(), web.DefaultIPv6Prefix), new([16]byte))
 }
 
@@ -182,7 +182,7 @@ func (a *Attempt) Fail() {
 const guardPause = 20 * time.Millisecond
 
 // Guard charges an attempt, or returns a 429. If running attempts hold the guards' last units, it waits for them until ctx ends.
-func (set *Set) Guard(ctx context.Context, a *Attempt) error {
+func (set *Settings) Guard(ctx context.Context, a *Attempt) error {
 	verdicts := make([]limiter.Verdict, len(a.charges))
 	var outcome limiter.Outcome
 	var lockout int64
@@ -213,7 +213,7 @@ func (set *Set) Guard(ctx context.Context, a *Attempt) error {
 }
 
 // record counts the guards' verdicts for the metrics, and fills a.Refused.
-func (set *Set) record(a *Attempt, verdicts []limiter.Verdict, outcome limiter.Outcome) {
+func (set *Settings) record(a *Attempt, verdicts []limiter.Verdict, outcome limiter.Outcome) {
 	for i, index := range a.guards {
 		counter := len(set.policies.names) + index // see counterNames
 		set.decisions.note(counter, &a.charges[i].Bucket, &verdicts[i], outcome)

@@ -431,7 +431,7 @@ type policyGroup struct {
 	test     *policyGroup // in a plan's group for keys: the group of its test keys
 }
 
-// policies has all limits of a Set, and the groups that say which of them count a request.
+// policies has all limits of Settings, and the groups that say which of them count a request.
 type policies struct {
 	anonymous, apiKey, user, documents, signIn, console *Limit
 	addresses                                           []addressLimits // by route.CompiledRoute.Slot

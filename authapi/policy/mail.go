@@ -21,7 +21,7 @@ type MailClient struct {
 }
 
 // MailAttempt returns a mail of some kind. The client's limit counts it unless from is nil, and the recipient's unless that is empty.
-func (set *Set) MailAttempt(limits Limits, from *MailClient, kind, recipient string) *Attempt {
+func (set *Settings) MailAttempt(limits Limits, from *MailClient, kind, recipient string) *Attempt {
 	a := &Attempt{limits: limits}
 	if from != nil {
 		index := mailAddressGuard
@@ -39,7 +39,7 @@ func (set *Set) MailAttempt(limits Limits, from *MailClient, kind, recipient str
 // invitationsPerDay is how many invitations by address an account may send.
 const invitationsPerDay = 50
 
-// InvitationAttempt returns an invitation by address from a user, or from a key that descends from that user. It is for [Set.AdmitMail].
+// InvitationAttempt returns an invitation by address from a user, or from a key that descends from that user. It is for [Settings.AdmitMail].
 func InvitationAttempt(limits Limits, userID string) *Attempt {
 	a := &Attempt{limits: limits}
 	a.add(invitationGuard, []byte(userID))
@@ -47,8 +47,8 @@ func InvitationAttempt(limits Limits, userID string) *Attempt {
 }
 
 // AdmitMail charges a mail to all of its limits, or returns a 429 and charges none. It does not wait for running attempts as
-// [Set.Guard] does, because a mail that is sent stays charged.
-func (set *Set) AdmitMail(a *Attempt) error {
+// [Settings.Guard] does, because a mail that is sent stays charged.
+func (set *Settings) AdmitMail(a *Attempt) error {
 	verdicts := make([]limiter.Verdict, len(a.charges))
 	outcome := a.limits.Take(a.charges, verdicts)
 	// A node holds few of the five units, and often has to borrow. A slow loan must not withhold a mail, because nobody would retry.

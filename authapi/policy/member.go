@@ -5,7 +5,7 @@ import (
 )
 
 // MemberPayer returns the limits of a user who chose to act for org. Only that organization's plan and quotas count.
-func (set *Set) MemberPayer(userID string, org *state.Organization) Payer {
+func (set *Settings) MemberPayer(userID string, org *state.Organization) Payer {
 	p := Payer{user: userID, organization: org.ID, policy: set.policies.user, group: set.policies.users[""]}
 	name := set.PlanName(org.Plan)
 	plan := set.policies.userPlans[name]

@@ -35,8 +35,8 @@ func AppendText(b []byte, text string) []byte {
 }
 
 // CheckBuckets returns the buckets of a check's key: those of named policies, and those that callerRuleBuckets finds.
-// It leaves the balances to [Set.CheckBalances].
-func (set *Set) CheckBuckets(limits Limits, of Tenant, key string) []SubjectBucket {
+// It leaves the balances to [Settings.CheckBalances].
+func (set *Settings) CheckBuckets(limits Limits, of Tenant, key string) []SubjectBucket {
 	subject := AppendCheck(nil, of.ID, []byte(key))
 	list := callerRuleBuckets(limits, set.policies.check, subject, of)
 	for _, p := range set.policies.configured {
@@ -48,7 +48,7 @@ func (set *Set) CheckBuckets(limits Limits, of Tenant, key string) []SubjectBuck
 }
 
 // CheckBalances returns the balances that a check's key may have.
-func (set *Set) CheckBalances(of Tenant, key string) (list []SubjectBucket) {
+func (set *Settings) CheckBalances(of Tenant, key string) (list []SubjectBucket) {
 	for _, p := range set.BalancePolicies() {
 		if p.by[0] == ByCheck {
 			c := p.CheckBalance(of, []byte(key), 1)
@@ -59,7 +59,7 @@ func (set *Set) CheckBalances(of Tenant, key string) (list []SubjectBucket) {
 }
 
 // DescriptorBuckets returns the buckets of a descriptor: that of its rule, and those that callerRuleBuckets finds.
-func (set *Set) DescriptorBuckets(limits Limits, domain string, entries []DescriptorEntry) []SubjectBucket {
+func (set *Settings) DescriptorBuckets(limits Limits, domain string, entries []DescriptorEntry) []SubjectBucket {
 	subject := AppendDescriptor(nil, domain, entries)
 	list := callerRuleBuckets(limits, set.policies.descriptor, subject, Tenant{})
 	p, _ := set.Descriptor(domain, entries, nil)

@@ -71,7 +71,7 @@ type PlanState interface {
 }
 
 // UserPayer returns the limits of a user whose token is for the organization own.
-func (set *Set) UserPayer(plans PlanState, userID, own string) (p Payer, err error) {
+func (set *Settings) UserPayer(plans PlanState, userID, own string) (p Payer, err error) {
 	p.user = userID
 	p.organization = own
 	p.policy, p.group, err = set.userPolicy(plans, userID, own)
@@ -89,7 +89,7 @@ func (set *Set) UserPayer(plans PlanState, userID, own string) (p Payer, err err
 }
 
 // joinOrganization gives the payer of a session what follows from its organization, which may be nil.
-func (set *Set) joinOrganization(p *Payer, org *state.Organization) {
+func (set *Settings) joinOrganization(p *Payer, org *state.Organization) {
 	if org != nil {
 		p.seller = org.Seller
 		p.terms.organizationOverrides = org.Overrides
@@ -143,7 +143,7 @@ func (p *Payer) TimeZone() string { return p.terms.billing.TimeZone() }
 //
 // Only own decides the other policies, and only its quotas pay. Anybody can make a user a member, and a user is an owner in the personal
 // organization. So another organization's plan may raise the limit, but it must not lower it, pay for the requests or open a route.
-func (set *Set) userPolicy(plans PlanState, userID, own string) (*Limit, *policyGroup, error) {
+func (set *Settings) userPolicy(plans PlanState, userID, own string) (*Limit, *policyGroup, error) {
 	base, group := set.policies.user, set.policies.users[""]
 	if len(set.policies.userPlans) == 0 {
 		return base, group, nil // without reading the memberships, however many there are

@@ -36,7 +36,7 @@ const (
 )
 
 // Unmet returns the first condition of a rule that h does not meet. For claims, scopes and barriers, i is the index in the rule's list.
-func Unmet(set *Set, h *Holder, r *route.Rule) (unmet Condition, i int) {
+func Unmet(set *Settings, h *Holder, r *route.Rule) (unmet Condition, i int) {
 	for i, require := range r.Require {
 		if !h.matches(require) {
 			return NeedsClaims, i
@@ -68,14 +68,14 @@ func Unmet(set *Set, h *Holder, r *route.Rule) (unmet Condition, i int) {
 	return NeedsNothing, 0
 }
 
-func (set *Set) admits(h *Holder, r *route.Rule) bool {
+func (set *Settings) admits(h *Holder, r *route.Rule) bool {
 	unmet, _ := Unmet(set, h, r)
 	return unmet == NeedsNothing
 }
 
 // Grants reports whether h has a scope: a key by its scopes, a user by the role in the organization that the token speaks for. In a
 // self-service organization, the scope must be listed too.
-func Grants(set *Set, h *Holder, scope string) bool {
+func Grants(set *Settings, h *Holder, scope string) bool {
 	switch {
 	case h.Token != nil:
 		return set.ForeignAllows(h.Token.Scopes, scope)

@@ -1,7 +1,7 @@
 // Package policy holds the routes and limits in force.
 //
-// Start with [Compile], which turns settings into an immutable [Set]. [Set.Match] finds the route and the rule of a
-// request. A [Decision] spends from the request's limits and writes the limit headers. A Set has no sockets, so settings
+// Start with [Compile], which turns settings into an immutable [Settings]. [Settings.Match] finds the route and the rule of a
+// request. A [Decision] spends from the request's limits and writes the limit headers. Settings have no sockets, so settings
 // can be checked without a running server.
 //
 // A request spends from all policies that count it, or from none. A Decision is reused from request to request and
@@ -71,11 +71,11 @@ type Limits interface {
 	QuotaHistory(id quota.ID) (*quota.History, error)
 }
 
-// Set is one version of the routes, limits and scopes. It is immutable except for its counters. Policies, routes and buckets
-// refer to each other by their positions in it. So a request takes one Set at its beginning and keeps it, or starts again
-// ([ErrMoved]). A cached token is valid only for the Set that it was looked up with. It knows that Set by its number, so
-// that it does not keep the Set in memory.
-type Set struct {
+// Settings is one version of the routes, limits and scopes. It is immutable except for its counters. Policies, routes and buckets
+// refer to each other by their positions in it. So a request takes one Settings at its beginning and keeps it, or starts again
+// ([ErrMoved]). A cached token is valid only for the Settings that it was looked up with. It knows that Settings by its number, so
+// that it does not keep the Settings in memory.
+type Settings struct {
 	*Catalog
 	Names
 	seq       uint64 // see Seq
@@ -84,16 +84,16 @@ type Set struct {
 	sites     *route.Sites // see CompareSites
 	decisions *decisions
 	shadows   *shadowSet
-	advances  *runningAdvances // all Sets of a server share them
+	advances  *runningAdvances // all Settings of a server share them
 	audiences []Audience
 	barriers  [][]*route.Barrier // by slot; nil if the settings have no finding
 	// plans are the plans' rules by name.
 	plans map[string]limiter.Rule
 }
 
-// Compile returns the Set for these settings. The limits must have passed [FillLimits]. Counters of policies that last has too
+// Compile returns the Settings for these settings. The limits must have passed [FillLimits]. Counters of policies that last has too
 // continue; last is nil for the first set.
-func Compile(limits LimitConfig, routes []route.Route, scopes []string, last *Set) (*Set, error) {
+func Compile(limits LimitConfig, routes []route.Route, scopes []string, last *Settings) (*Settings, error) {
 	m, err := route.NewMatcher(routes)
 	if err != nil {
 		return nil, err
@@ -111,7 +111,7 @@ func Compile(limits LimitConfig, routes []route.Route, scopes []string, last *Se
 	if err != nil {
 		return nil, err
 	}
-	set := &Set{policies: p, matcher: m, Catalog: NewCatalog(scopes, routes), plans: limits.Plans}
+	set := &Settings{policies: p, matcher: m, Catalog: NewCatalog(scopes, routes), plans: limits.Plans}
 	set.Names, err = NewNames(limits)
 	if err != nil {
 		return nil, err
@@ -136,17 +136,17 @@ var ErrMoved = errors.New("limits changed meanwhile")
 // InForce tells which settings are in force now.
 type InForce interface {
 	// Live returns the settings in force. It does not block.
-	Live() *Set
+	Live() *Settings
 }
 
 // Seq returns the number of the set. Each set has a higher one than the set that it was compiled after.
-func (set *Set) Seq() uint64 { return set.seq }
+func (set *Settings) Seq() uint64 { return set.seq }
 
 // Routes returns the configured routes in the order in which they are tried. The caller must not change them.
-func (set *Set) Routes() []*route.CompiledRoute { return set.matcher.Routes() }
+func (set *Settings) Routes() []*route.CompiledRoute { return set.matcher.Routes() }
 
 // Match returns the route of a request and the rule that the request has to meet.
-func (set *Set) Match(q *route.Request) route.Requirement {
+func (set *Settings) Match(q *route.Request) route.Requirement {
 	n := set.matcher.Match(q)
 	twoReadings := n.Rule != nil && n.Rule.Other != nil
 	if twoReadings && set.unclearPrice(&n) {
@@ -159,24 +159,26 @@ func (set *Set) Match(q *route.Request) route.Requirement {
 }
 
 // Route returns the configured route with this name, or nil.
-func (set *Set) Route(name []byte) *route.CompiledRoute { return set.matcher.Named(name) }
+func (set *Settings) Route(name []byte) *route.CompiledRoute { return set.matcher.Named(name) }
 
 // Plans returns the names of the plans, sorted.
-func (set *Set) Plans() []string { return slices.Sorted(maps.Keys(set.plans)) }
+func (set *Settings) Plans() []string { return slices.Sorted(maps.Keys(set.plans)) }
 
 // HasPlan reports whether a plan has this name, or had it originally.
-func (set *Set) HasPlan(name string) bool { return set.policies.keyPlans[set.PlanName(name)] != nil }
+func (set *Settings) HasPlan(name string) bool {
+	return set.policies.keyPlans[set.PlanName(name)] != nil
+}
 
 // NamedCheck returns the policy for checks that has this name, or nil.
-func (set *Set) NamedCheck(name []byte) *Limit { return set.policies.checks[string(name)] }
+func (set *Settings) NamedCheck(name []byte) *Limit { return set.policies.checks[string(name)] }
 
 // Check returns the policy that counts checks which bring their own rule.
-func (set *Set) Check() *Limit { return set.policies.check }
+func (set *Settings) Check() *Limit { return set.policies.check }
 
 // Gubernator returns the policy that counts the requests of Gubernator's API.
-func (set *Set) Gubernator() *Limit { return set.policies.gubernator }
+func (set *Settings) Gubernator() *Limit { return set.policies.gubernator }
 
 // Count adds a verdict of p to the metrics. whole is the outcome of all charges that were decided together with it.
-func (set *Set) Count(p *Limit, bucket *limiter.BucketID, v *limiter.Verdict, whole limiter.Outcome) {
+func (set *Settings) Count(p *Limit, bucket *limiter.BucketID, v *limiter.Verdict, whole limiter.Outcome) {
 	set.decisions.note(p.index, bucket, v, whole)
 }

@@ -18,7 +18,7 @@ var clientQuestions = limiter.Rule{Limit: 30, Window: 60, Algorithm: limiter.Sli
 type Asker struct{ Addr netip.Addr }
 
 // questionCharge returns one unit of an asker's limit. The limit is at least as generous as the anonymous limit.
-func (set *Set) questionCharge(limits Limits, by Asker) limiter.Charge {
+func (set *Settings) questionCharge(limits Limits, by Asker) limiter.Charge {
 	rule := clientQuestions
 	anonymous := set.policies.anonymous.Rule
 	if moreGenerous(anonymous, rule) {
@@ -29,11 +29,11 @@ func (set *Set) questionCharge(limits Limits, by Asker) limiter.Charge {
 }
 
 // questionCounter returns the index of policyQuestions in the metrics; see counterNames.
-func (set *Set) questionCounter() int { return len(set.policies.names) + guardCharges }
+func (set *Settings) questionCounter() int { return len(set.policies.names) + guardCharges }
 
 // MayAskIssuer returns a 429 if the asker has used up its limit for invalid tokens. It spends nothing, so any number of valid
 // tokens can arrive at once.
-func (set *Set) MayAskIssuer(limits Limits, by Asker) error {
+func (set *Settings) MayAskIssuer(limits Limits, by Asker) error {
 	if !by.Addr.IsValid() {
 		return nil
 	}
@@ -49,7 +49,7 @@ func (set *Set) MayAskIssuer(limits Limits, by Asker) error {
 }
 
 // CountInvalidToken spends one unit of the asker's limit, if one is left.
-func (set *Set) CountInvalidToken(limits Limits, by Asker) {
+func (set *Settings) CountInvalidToken(limits Limits, by Asker) {
 	if !by.Addr.IsValid() {
 		return
 	}

@@ -6,7 +6,7 @@ import (
 	"sluice/limiter"
 )
 
-// This file compares the buckets of a key before and after a change, as [Set.ExplainKey] returns them.
+// This file compares the buckets of a key before and after a change, as [Settings.ExplainKey] returns them.
 
 // Unreached is a changed limit that its caller never gets.
 type Unreached struct {
@@ -16,7 +16,7 @@ type Unreached struct {
 
 // Unreached returns the limits that differ from before, and that another of the key's limits keeps it from reaching. It leaves out a
 // limit that only returns to its default, because the change has promised no number then.
-func (set *Set) Unreached(before, after Subject) (list []Unreached) {
+func (set *Settings) Unreached(before, after Subject) (list []Unreached) {
 	for _, changed := range after.Buckets {
 		same := func(b SubjectBucket) bool { return b.Policy == changed.Policy && b.Rule == changed.Rule }
 		if changed.Source == "" || !set.countsRequests(&changed) || slices.ContainsFunc(before.Buckets, same) {
@@ -46,13 +46,13 @@ func ReplacedRate(before, after Subject) (replaced limiter.Rule, ok bool) {
 }
 
 // countsRequests reports whether a bucket is enforced at routes, and has the same units as the basic limit.
-func (set *Set) countsRequests(b *SubjectBucket) bool {
+func (set *Settings) countsRequests(b *SubjectBucket) bool {
 	p := set.Configured(b.Policy)
 	return !b.Shadow && !b.Managing && (p == nil || p.prices == nil)
 }
 
 // countsEverywhere reports whether a bucket counts the key's requests of all routes and methods.
-func (set *Set) countsEverywhere(b *SubjectBucket) bool {
+func (set *Settings) countsEverywhere(b *SubjectBucket) bool {
 	p := set.Configured(b.Policy)
 	if p == nil {
 		return !set.policies.freeRoutes
@@ -61,7 +61,7 @@ func (set *Set) countsEverywhere(b *SubjectBucket) bool {
 }
 
 // breadth ranks a bucket by the callers that share it. A narrower one cannot keep them all from reaching a broader one.
-func (set *Set) breadth(b *SubjectBucket) int {
+func (set *Settings) breadth(b *SubjectBucket) int {
 	p := set.Configured(b.Policy)
 	switch {
 	case p == nil, slices.Contains(p.by, ByKey):

@@ -10,7 +10,7 @@ import (
 // still serve it as another route's. This file keeps such a request from being cheaper than that route.
 
 // unclearPrice reports whether the client could get the route of one reading at the price of another.
-func (set *Set) unclearPrice(n *route.Requirement) bool {
+func (set *Settings) unclearPrice(n *route.Requirement) bool {
 	return slices.ContainsFunc(set.policies.configured, func(p *Limit) bool {
 		selected := func(r *route.CompiledRoute) bool { return p.hasRoute(r.Name) }
 		if p.Shadow || !p.prices.DiffersByRoute() || !slices.ContainsFunc(n.Rule.Readings, selected) {

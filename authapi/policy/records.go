@@ -7,19 +7,19 @@ import (
 // This file tells whether the settings still use a stored record.
 
 // AppliesOverride reports whether an override for an owner, or else for an organization, changes a policy's limit.
-func (set *Set) AppliesOverride(policy string, ofOwner bool) bool {
+func (set *Settings) AppliesOverride(policy string, ofOwner bool) bool {
 	// Requests look an override up by the policy's original name, so they never find one that is stored under a later name.
 	return set.StoredPolicy(policy) == policy && set.CheckOverride(policy, 0, ofOwner) == ""
 }
 
 // SpendsBalance reports whether a policy spends this balance.
-func (set *Set) SpendsBalance(name quota.BalanceName) bool {
+func (set *Settings) SpendsBalance(name quota.BalanceName) bool {
 	p := set.Configured(name.Policy)
 	return p.IsBalance() && p.Stored == name.Policy && p.BalanceBy() == name.By
 }
 
 // CountsQuota reports whether a configured policy counts in this quota.
-func (set *Set) CountsQuota(limits Limits, id quota.ID, label *quota.Label) bool {
+func (set *Settings) CountsQuota(limits Limits, id quota.ID, label *quota.Label) bool {
 	p, of := set.Configured(label.Policy.Name), label.Subject
 	if p == nil || p.byChoice || set.LacksRoute(p.Name, of.Route) {
 		return false
@@ -29,7 +29,7 @@ func (set *Set) CountsQuota(limits Limits, id quota.ID, label *quota.Label) bool
 }
 
 // LacksRoute reports whether a policy exists, but has no counter for a route with this name. It is false for an empty name.
-func (set *Set) LacksRoute(policy, route string) bool {
+func (set *Settings) LacksRoute(policy, route string) bool {
 	p := set.Configured(policy)
 	if p == nil || route == "" {
 		return false

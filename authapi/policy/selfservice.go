@@ -113,7 +113,7 @@ func (c *Catalog) selfServiceNote(org *state.Organization, scopes []string) stri
 
 // GuardedRoutes returns the sorted names of the routes that have a rule with scopes which a member with this role passes in a session
 // for org.
-func (set *Set) GuardedRoutes(role string, org *state.Organization) (names []string) {
+func (set *Settings) GuardedRoutes(role string, org *state.Organization) (names []string) {
 	payer := set.MemberPayer("user", org)
 	holder := Holder{Plan: payer.Plan(), Role: role, SelfService: payer.selfService}
 	for _, r := range set.Routes() {
@@ -132,18 +132,18 @@ func (set *Set) GuardedRoutes(role string, org *state.Organization) (names []str
 }
 
 // RuleNeeds reports whether a rule asks for a scope that this one gives.
-func (set *Set) RuleNeeds(scope string) bool {
+func (set *Settings) RuleNeeds(scope string) bool {
 	gives := func(need string) bool { return state.ScopeAllows([]string{scope}, need) }
 	return slices.ContainsFunc(set.Routes(), func(r *route.CompiledRoute) bool { return slices.ContainsFunc(r.Scopes(), gives) })
 }
 
 // CountsByOwner reports whether a policy counts by owner.
-func (set *Set) CountsByOwner() bool {
+func (set *Settings) CountsByOwner() bool {
 	return slices.ContainsFunc(set.policies.configured, func(p *Limit) bool { return slices.Contains(p.by, ByOwner) })
 }
 
 // WithSelfServiceOf returns a copy of set with the list of other. The copy is for comparisons, and must not be put into force.
-func (set *Set) WithSelfServiceOf(other *Set) *Set {
+func (set *Settings) WithSelfServiceOf(other *Settings) *Settings {
 	copied, catalog := *set, *set.Catalog
 	catalog.selfService, catalog.selfServiceSetting = other.selfService, other.selfServiceSetting
 	copied.Catalog = &catalog

@@ -50,7 +50,7 @@ type Shadows struct {
 	done sync.WaitGroup
 }
 
-// shadowSet holds the shadow policies of one Set, with their counters.
+// shadowSet holds the shadow policies of one Settings, with their counters.
 type shadowSet struct {
 	policies []*Limit
 	counters []*shadowCounter // by Limit.index; nil for those that are enforced
@@ -82,7 +82,7 @@ func newShadowSet(p *policies, last *shadowSet) *shadowSet {
 }
 
 // Start makes the reports cover the given set of policies. It starts them with the first set that has a shadow policy.
-func (s *Shadows) Start(set *Set) {
+func (s *Shadows) Start(set *Settings) {
 	shadows := set.shadows
 	s.now.Store(shadows)
 	if len(shadows.policies) == 0 {
@@ -224,7 +224,7 @@ func (s *Shadows) Report() {
 
 // ShadowCounts returns what each shadow policy would have done, in the order of the configuration. Safe for concurrent
 // use.
-func (set *Set) ShadowCounts() []ShadowCount {
+func (set *Settings) ShadowCounts() []ShadowCount {
 	shadows := set.shadows
 	out := make([]ShadowCount, 0, len(shadows.policies))
 	for _, p := range shadows.policies {
@@ -235,7 +235,7 @@ func (set *Set) ShadowCounts() []ShadowCount {
 }
 
 // Take spends one charge from the shadow policy p. If that needs another node, it spends later and returns the verdict of Peek.
-func (s *Shadows) Take(set *Set, p *Limit, charge limiter.Charge) limiter.Verdict {
+func (s *Shadows) Take(set *Settings, p *Limit, charge limiter.Charge) limiter.Verdict {
 	charges, verdicts := [1]limiter.Charge{charge}, [1]limiter.Verdict{}
 	counter := set.shadows.counters[p.index]
 	outcome, wouldWait := s.limits.TryTake(charges[:], verdicts[:])

@@ -8,17 +8,17 @@ import (
 
 // This file compares the routes of different hosts, for the checks of forward-auth proxies. Package route compares what a route says itself.
 
-// CompareSites prepares [Set.Sites]. noPreflights is as in [route.Request]. Call it once, after [Set.UseIssuers] and
-// [Set.UseBarriers], and before the set is used.
-func (set *Set) CompareSites(noPreflights bool) {
+// CompareSites prepares [Settings.Sites]. noPreflights is as in [route.Request]. Call it once, after [Settings.UseIssuers] and
+// [Settings.UseBarriers], and before the set is used.
+func (set *Settings) CompareSites(noPreflights bool) {
 	set.sites = set.matcher.CompareSites(noPreflights, set.counting)
 }
 
-// Sites returns the result of [Set.CompareSites], which may be nil.
-func (set *Set) Sites() *route.Sites { return set.sites }
+// Sites returns the result of [Settings.CompareSites], which may be nil.
+func (set *Settings) Sites() *route.Sites { return set.sites }
 
 // counting returns a text that two routes have in common if they have the same issuers, barriers, policies and prices.
-func (set *Set) counting(r *route.CompiledRoute) string {
+func (set *Settings) counting(r *route.CompiledRoute) string {
 	var b []byte
 	for i := range set.audiences {
 		b = fmt.Append(b, set.audiences[i].ValidAt(r))

@@ -66,7 +66,7 @@ type policyAtRoute struct {
 
 // policiesOf returns each configured policy of the groups once, or once for each route if it counts by route. They are
 // in the order of the configuration.
-func (set *Set) policiesOf(groups []*policyGroup) (found []policyAtRoute) {
+func (set *Settings) policiesOf(groups []*policyGroup) (found []policyAtRoute) {
 	seen := map[policyAtRoute]bool{}
 	for _, g := range groups {
 		for slot, policies := range g.routes {
@@ -93,7 +93,7 @@ func (set *Set) policiesOf(groups []*policyGroup) (found []policyAtRoute) {
 
 // addConfiguredBuckets adds to out the buckets in which the configured policies of groups count the subject. have lists the
 // subject's dimensions, and begins with its own.
-func (set *Set) addConfiguredBuckets(limits Limits, out *Subject, groups []*policyGroup, a Account, subject subjectParts, have ...Dimension) {
+func (set *Settings) addConfiguredBuckets(limits Limits, out *Subject, groups []*policyGroup, a Account, subject subjectParts, have ...Dimension) {
 	t, now := set.termsOf(a), a.Now.UnixMilli()
 	subject.billing = t.billing
 	for _, f := range set.policiesOf(groups) {
@@ -138,7 +138,7 @@ func (s Subject) named() (Subject, error) {
 }
 
 // ExplainKey returns out with the buckets that count the requests of an API key.
-func (set *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, a Account) (Subject, error) {
+func (set *Settings) ExplainKey(limits Limits, out Subject, k *state.APIKey, a Account) (Subject, error) {
 	var made keyLimits // the memory of the limits below, which a request builds in the same way
 	key := KeyOf(k, a)
 	key.Tenant = TenantOf(limits, a.Organization.Tenant())
@@ -179,7 +179,7 @@ func (set *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, a Accoun
 }
 
 // keyGroups returns the groups of an organization's keys without an owner, in one environment or in both ("").
-func (set *Set) keyGroups(a Account, environment string) []*policyGroup {
+func (set *Settings) keyGroups(a Account, environment string) []*policyGroup {
 	_, live := set.keyPlan(set.termsOf(a).plan)
 	switch environment {
 	case state.EnvLive:
@@ -191,7 +191,7 @@ func (set *Set) keyGroups(a Account, environment string) []*policyGroup {
 }
 
 // ExplainOwner returns out with the buckets that all keys of an owner share.
-func (set *Set) ExplainOwner(limits Limits, out Subject, a Account, owner string) (Subject, error) {
+func (set *Settings) ExplainOwner(limits Limits, out Subject, a Account, owner string) (Subject, error) {
 	org, groups := a.Organization, set.keyGroups(a, out.Environment)
 	for i, g := range groups {
 		groups[i] = g.owned
@@ -203,7 +203,7 @@ func (set *Set) ExplainOwner(limits Limits, out Subject, a Account, owner string
 }
 
 // ExplainUser returns out with the buckets that count the requests of a user. a has the personal organization.
-func (set *Set) ExplainUser(limits Limits, out Subject, plans PlanState, user *state.User, a Account) (Subject, error) {
+func (set *Settings) ExplainUser(limits Limits, out Subject, plans PlanState, user *state.User, a Account) (Subject, error) {
 	p, group, err := set.userPolicy(plans, user.ID, user.PersonalOrg)
 	if err != nil {
 		return Subject{}, err
@@ -223,7 +223,7 @@ func (set *Set) ExplainUser(limits Limits, out Subject, plans PlanState, user *s
 }
 
 // ExplainOrganization returns out with the buckets that count the requests of an organization.
-func (set *Set) ExplainOrganization(limits Limits, out Subject, a Account) (Subject, error) {
+func (set *Settings) ExplainOrganization(limits Limits, out Subject, a Account) (Subject, error) {
 	org, groups := a.Organization, set.keyGroups(a, out.Environment)
 	if out.Environment == "" { // a member's requests count for the token's organization, with the users' policies of its plan
 		groups = append(groups, set.policies.users[groups[0].plan])
@@ -234,7 +234,7 @@ func (set *Set) ExplainOrganization(limits Limits, out Subject, a Account) (Subj
 }
 
 // addOrganizationsBuckets is addConfiguredBuckets for a subject that has an owner only in a self-service organization.
-func (set *Set) addOrganizationsBuckets(limits Limits, out *Subject, groups []*policyGroup, a Account, of subjectParts, have ...Dimension) {
+func (set *Settings) addOrganizationsBuckets(limits Limits, out *Subject, groups []*policyGroup, a Account, of subjectParts, have ...Dimension) {
 	if set.IsSelfService(a.Organization) {
 		of.owner, have = of.organization, append(have, ByOwner)
 		out.SelfService = set.selfServiceNote(a.Organization, []string{"*"})
@@ -246,7 +246,7 @@ func (set *Set) addOrganizationsBuckets(limits Limits, out *Subject, groups []*p
 }
 
 // ExplainAddress returns out with the buckets that count the requests of an address.
-func (set *Set) ExplainAddress(limits Limits, out Subject, addr netip.Addr) (Subject, error) {
+func (set *Settings) ExplainAddress(limits Limits, out Subject, addr netip.Addr) (Subject, error) {
 	subject := set.AddressKey(addr, new([16]byte))
 	for _, p := range []*Limit{set.policies.anonymous, set.policies.documents, set.policies.signIn} {
 		out.Buckets = append(out.Buckets, bucketOf(limits, p, "", subject, Tenant{}))

@@ -28,7 +28,7 @@ type terms struct {
 
 // newTerms returns the terms of an owner in an organization with this plan and these overrides. A plan that the settings no longer
 // have is ignored.
-func (set *Set) newTerms(plan string, overrides state.Overrides, owner *state.OwnerTerms) terms {
+func (set *Settings) newTerms(plan string, overrides state.Overrides, owner *state.OwnerTerms) terms {
 	t := terms{overrides: owner.Overrides, organizationOverrides: overrides, billing: owner.Billing}
 	plan = set.PlanName(plan)
 	if plan != "" && set.policies.keyPlans[plan] != nil {
@@ -43,7 +43,7 @@ func (set *Set) newTerms(plan string, overrides state.Overrides, owner *state.Ow
 }
 
 // termsOf returns the terms of an account, whose organization may be nil.
-func (set *Set) termsOf(a Account) terms {
+func (set *Settings) termsOf(a Account) terms {
 	if a.Organization == nil {
 		return terms{}
 	}
@@ -109,7 +109,7 @@ func (t *terms) source(p *Limit, now int64) string {
 }
 
 // RuleFor returns the rule that a policy has for an account.
-func (set *Set) RuleFor(p *Limit, a Account) limiter.Rule {
+func (set *Settings) RuleFor(p *Limit, a Account) limiter.Rule {
 	t, now := set.termsOf(a), a.Now.UnixMilli()
 	if limit, source := t.override(p, now); source != "" {
 		return withLimit(p.Rule, limit)
@@ -118,7 +118,7 @@ func (set *Set) RuleFor(p *Limit, a Account) limiter.Rule {
 }
 
 // ofOwner reports whether each bucket of p counts the keys or checks of at most one owner. Only then do an owner's terms change its limit.
-// The owner's billing day applies to fewer policies; see [Set.OwnerCalendars].
+// The owner's billing day applies to fewer policies; see [Settings.OwnerCalendars].
 func (p *Limit) ofOwner() bool {
 	return slices.Contains(p.by, ByOwner) || slices.Contains(p.by, ByKey) || slices.Contains(p.by, ByCheck) || p.Name == policyAPIKey
 }
@@ -138,7 +138,7 @@ func withLimit(r limiter.Rule, limit int64) limiter.Rule {
 }
 
 // Configured returns the configured policy with this present or original name, or nil.
-func (set *Set) Configured(name string) *Limit {
+func (set *Settings) Configured(name string) *Limit {
 	for _, p := range set.policies.configured {
 		if p.Name == name || p.Stored == name {
 			return p
@@ -148,7 +148,7 @@ func (set *Set) Configured(name string) *Limit {
 }
 
 // Shadows returns the stored names of the policies that are not enforced.
-func (set *Set) Shadows() (names []string) {
+func (set *Settings) Shadows() (names []string) {
 	for _, p := range set.policies.configured {
 		if p.Shadow {
 			names = append(names, p.Stored)
@@ -158,10 +158,10 @@ func (set *Set) Shadows() (names []string) {
 }
 
 // HasPolicy reports whether a built-in or configured policy has this name.
-func (set *Set) HasPolicy(name string) bool { return slices.Contains(set.policies.names, name) }
+func (set *Settings) HasPolicy(name string) bool { return slices.Contains(set.policies.names, name) }
 
 // CheckOverride returns why an owner, or else an organization, cannot have this limit under a policy. It returns "" if it can.
-func (set *Set) CheckOverride(policy string, limit int64, ofOwner bool) (problem string) {
+func (set *Settings) CheckOverride(policy string, limit int64, ofOwner bool) (problem string) {
 	p := set.Configured(policy)
 	switch {
 	case limit < 0 || limit > MaxLimit:
@@ -183,7 +183,7 @@ func (set *Set) CheckOverride(policy string, limit int64, ofOwner bool) (problem
 }
 
 // PlanLimit returns a policy's limit for an owner of org who has this plan and no overrides. It returns 0 for an unknown policy.
-func (set *Set) PlanLimit(org *state.Organization, plan, policy string, now time.Time) int64 {
+func (set *Settings) PlanLimit(org *state.Organization, plan, policy string, now time.Time) int64 {
 	t := set.newTerms(org.Plan, org.Overrides, &state.OwnerTerms{Plan: plan})
 	p := set.Configured(policy)
 	if policy == policyAPIKey {

@@ -52,7 +52,7 @@ func AtRisk(k *state.APIKey) bool {
 }
 
 // KeyRisk returns the risk of a key in its account.
-func (set *Set) KeyRisk(k *state.APIKey, a Account) Risk {
+func (set *Settings) KeyRisk(k *state.APIKey, a Account) Risk {
 	if !AtRisk(k) {
 		return Risk{}
 	}
@@ -69,15 +69,15 @@ func (set *Set) KeyRisk(k *state.APIKey, a Account) Risk {
 }
 
 // MemberRisk returns the risk of a role in an organization.
-func (set *Set) MemberRisk(role string, org *state.Organization) Risk {
+func (set *Settings) MemberRisk(role string, org *state.Organization) Risk {
 	if role != state.RoleViewer {
 		return Risk{}
 	}
 	return Risk{kind: viewerWrites, plan: set.termsOf(Account{Organization: org}).plan, environment: state.EnvLive}
 }
 
-// RoutesAtRisk returns the sorted names of the routes at which a risk comes true. The risk must come from this Set.
-func (set *Set) RoutesAtRisk(risk Risk) (names []string) {
+// RoutesAtRisk returns the sorted names of the routes at which a risk comes true. The risk must come from this Settings.
+func (set *Settings) RoutesAtRisk(risk Risk) (names []string) {
 	for _, r := range set.Routes() {
 		if slices.ContainsFunc(usualMethods, func(method string) bool { return set.comesTrue(risk, r, method) }) {
 			names = append(names, r.Name)
@@ -87,7 +87,7 @@ func (set *Set) RoutesAtRisk(risk Risk) (names []string) {
 	return names
 }
 
-func (set *Set) comesTrue(risk Risk, r *route.CompiledRoute, method string) bool {
+func (set *Settings) comesTrue(risk Risk, r *route.CompiledRoute, method string) bool {
 	need := r.Requirement([]byte(method))
 	if risk.kind == 0 || !set.admitsRisk(risk, need.Rule) {
 		return false
@@ -110,13 +110,13 @@ func (set *Set) comesTrue(risk Risk, r *route.CompiledRoute, method string) bool
 }
 
 // admitsRisk reports whether a rule admits the caller because of its credential. rule may be nil.
-func (set *Set) admitsRisk(risk Risk, rule *route.Rule) bool {
+func (set *Settings) admitsRisk(risk Risk, rule *route.Rule) bool {
 	holder := Holder{Plan: cmp.Or(risk.plan, PlanNone), Scopes: strings.Fields(risk.scopes), Test: risk.environment == state.EnvTest}
 	return rule != nil && !rule.Anonymous && set.admits(&holder, rule)
 }
 
 // soldAt returns the quotas and balances that a key's request spends.
-func (set *Set) soldAt(need *route.Requirement, plan, environment string, owned bool) []*Limit {
+func (set *Settings) soldAt(need *route.Requirement, plan, environment string, owned bool) []*Limit {
 	payer := set.sellersKey(plan, environment, owned)
 	return payer.sold(need)
 }

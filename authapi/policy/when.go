@@ -145,6 +145,6 @@ func mostAtOnce(policies []*Limit) int {
 }
 
 // ReadsBody reports whether a policy of the route counts or selects by a value in the body.
-func (set *Set) ReadsBody(r *route.CompiledRoute) bool {
+func (set *Settings) ReadsBody(r *route.CompiledRoute) bool {
 	return slices.ContainsFunc(set.policies.configured, func(p *Limit) bool { return p.readsBody && p.hasRoute(r.Name) })
 }

@@ -20,13 +20,13 @@ import (
 // the audit log. That server checks and performs the call. Nothing here knows about the nodes of the cluster.
 
 // accountRoutes returns the calls about accounts with their handlers.
-func accountRoutes(api *authapi.Server, log *slog.Logger) []adminhttp.Route {
+func accountRoutes(api *authapi.Server, log *slog.Logger) []adminhttp.Endpoint {
 	return slices.Concat(userRoutes(api), organizationRoutes(api), ownerRoutes(api.Operator), balanceRoutes(api), tokenRoutes(api), keyRoutes(api),
 		repairRoutes(api.Operator), usageRoutes(api, log))
 }
 
-func userRoutes(api *authapi.Server) []adminhttp.Route {
-	return []adminhttp.Route{
+func userRoutes(api *authapi.Server) []adminhttp.Endpoint {
+	return []adminhttp.Endpoint{
 		adminhttp.Get(adminapi.ListUsers, func(r *http.Request) (operator.Page[operator.User], error) {
 			return api.Operator.ListUsers(r.URL.Query().Get)
 		}),
@@ -70,8 +70,8 @@ func userRoutes(api *authapi.Server) []adminhttp.Route {
 	}
 }
 
-func organizationRoutes(api *authapi.Server) []adminhttp.Route {
-	return []adminhttp.Route{
+func organizationRoutes(api *authapi.Server) []adminhttp.Endpoint {
+	return []adminhttp.Endpoint{
 		adminhttp.Get(adminapi.ListOrganizations, func(r *http.Request) (operator.Page[operator.Organization], error) {
 			return api.Operator.ListOrganizations(r.URL.Query().Get)
 		}),
@@ -90,8 +90,8 @@ func organizationRoutes(api *authapi.Server) []adminhttp.Route {
 	}
 }
 
-func tokenRoutes(api *authapi.Server) []adminhttp.Route {
-	return []adminhttp.Route{
+func tokenRoutes(api *authapi.Server) []adminhttp.Endpoint {
+	return []adminhttp.Endpoint{
 		adminhttp.JSON(adminapi.CheckToken, func(_ *http.Request, in adminapi.TokenCheck) (edge.CredentialReport, error) {
 			return api.Edge.CheckCredential(in.Credential)
 		}),

@@ -39,8 +39,8 @@ type Blocks struct {
 }
 
 // Routes returns the calls with their handlers.
-func (s *Blocks) Routes() []adminhttp.Route {
-	return []adminhttp.Route{
+func (s *Blocks) Routes() []adminhttp.Endpoint {
+	return []adminhttp.Endpoint{
 		adminhttp.Get(adminapi.ListBlocks, s.list), adminhttp.JSON(adminapi.AddBlock, s.add), adminhttp.JSON(adminapi.RemoveBlock, s.remove),
 		adminhttp.JSONUpTo(adminapi.AddBlocks, maxBlocksBody, s.addMany), adminhttp.JSONUpTo(adminapi.RemoveBlocks, maxBlocksBody, s.removeMany),
 	}

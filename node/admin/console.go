@@ -39,9 +39,9 @@ type consoleConfig struct {
 type consoleCalls struct{ consoleConfig }
 
 // consoleRoutes returns the console's calls with their handlers.
-func consoleRoutes(cfg consoleConfig) []adminhttp.Route {
+func consoleRoutes(cfg consoleConfig) []adminhttp.Endpoint {
 	c := consoleCalls{cfg}
-	return []adminhttp.Route{
+	return []adminhttp.Endpoint{
 		adminhttp.Raw(adminapi.ConsoleFile, consoleFile),
 		adminhttp.Get(adminapi.GetSession, c.session),
 		adminhttp.Raw(adminapi.SignIn, c.signIn),

@@ -29,8 +29,8 @@ const (
 )
 
 // keyringRoutes returns the calls about gossip keys.
-func (a *Server) keyringRoutes() []adminhttp.Route {
-	return []adminhttp.Route{
+func (a *Server) keyringRoutes() []adminhttp.Endpoint {
+	return []adminhttp.Endpoint{
 		adminhttp.Get(adminapi.GetKeyring, func(r *http.Request) (adminapi.KeyringStatus, error) {
 			a.catchUpToKeyring(r.Context())
 			return a.keyringStatus(a.askKeyrings(r.Context())), nil

@@ -12,8 +12,8 @@ import (
 	"sluice/node/adminapi"
 )
 
-func keyRoutes(api *authapi.Server) []adminhttp.Route {
-	return []adminhttp.Route{
+func keyRoutes(api *authapi.Server) []adminhttp.Endpoint {
+	return []adminhttp.Endpoint{
 		adminhttp.Get(adminapi.ListKeys, func(r *http.Request) (operator.Page[operator.Key], error) {
 			return api.Operator.ListKeys(r.URL.Query().Get)
 		}),

@@ -32,8 +32,8 @@ func (a *Server) setSeller(r *http.Request, in adminapi.SellerRequest) (operator
 	return changed, nil
 }
 
-func ownerRoutes(api *operator.Service) []adminhttp.Route {
-	return []adminhttp.Route{
+func ownerRoutes(api *operator.Service) []adminhttp.Endpoint {
+	return []adminhttp.Endpoint{
 		adminhttp.JSON(adminapi.SetOverrides, func(r *http.Request, in adminapi.OverridesRequest) (operator.Organization, error) {
 			if in.Overrides == nil {
 				return operator.Organization{}, web.Invalid("overrides", "is required; [] removes all")

@@ -10,8 +10,8 @@ import (
 	"sluice/node/adminapi"
 )
 
-func balanceRoutes(api *authapi.Server) []adminhttp.Route {
-	return []adminhttp.Route{
+func balanceRoutes(api *authapi.Server) []adminhttp.Endpoint {
+	return []adminhttp.Endpoint{
 		adminhttp.Get(adminapi.ListBalances, func(r *http.Request) (operator.Page[prepaid.Balance], error) {
 			return api.Balances.List(r.Context(), r.URL.Query().Get)
 		}),

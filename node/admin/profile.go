@@ -15,7 +15,7 @@ import (
 const maxProfileTime = 5 * time.Minute
 
 // profile returns the route of a handler of net/http/pprof.
-func profile(call adminapi.Call[url.Values, io.Reader], serve http.HandlerFunc) adminhttp.Route {
+func profile(call adminapi.Call[url.Values, io.Reader], serve http.HandlerFunc) adminhttp.Endpoint {
 	return adminhttp.Raw(call, withProfileDeadline(func(w http.ResponseWriter, r *http.Request) error {
 		// pprof looks up the server to compare the profile's time with its time-out, which does not hold here.
 		serve(w, r.WithContext(context.WithValue(r.Context(), http.ServerContextKey, nil)))

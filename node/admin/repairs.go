@@ -9,8 +9,8 @@ import (
 	"sluice/node/adminapi"
 )
 
-func repairRoutes(api *operator.Service) []adminhttp.Route {
-	return []adminhttp.Route{
+func repairRoutes(api *operator.Service) []adminhttp.Endpoint {
+	return []adminhttp.Endpoint{
 		adminhttp.JSON(adminapi.CreateOrganization, func(r *http.Request, in adminapi.NameRequest) (operator.Organization, error) {
 			return api.CreateOrganization(r.Context(), adminhttp.Operator(r), in.Name, in.Note)
 		}),

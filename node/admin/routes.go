@@ -14,8 +14,8 @@ import (
 )
 
 // routes returns every call of the listener with its handler. A call that changes something requires a majority.
-func (a *Server) routes() []adminhttp.Route {
-	list := slices.Concat([]adminhttp.Route{
+func (a *Server) routes() []adminhttp.Endpoint {
+	list := slices.Concat([]adminhttp.Endpoint{
 		adminhttp.Raw(adminapi.Live, livez),
 		adminhttp.Raw(adminapi.Ready, a.readyz),
 		adminhttp.Raw(adminapi.Metrics, a.metrics),

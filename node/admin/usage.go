@@ -12,8 +12,8 @@ import (
 	"sluice/node/adminapi"
 )
 
-func usageRoutes(api *authapi.Server, log *slog.Logger) []adminhttp.Route {
-	return []adminhttp.Route{
+func usageRoutes(api *authapi.Server, log *slog.Logger) []adminhttp.Endpoint {
+	return []adminhttp.Endpoint{
 		adminhttp.Raw(adminapi.GetUsage, func(w http.ResponseWriter, r *http.Request) error {
 			return writeUsage(w, r, api.Usage, log)
 		}),

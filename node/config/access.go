@@ -96,7 +96,7 @@ func (c *Config) accessFindings() (found []Finding) {
 }
 
 // excludedIssuerFindings names the rules that require tokens which their issuer's routes keep out.
-func excludedIssuerFindings(set *policy.Set) (found []Finding) {
+func excludedIssuerFindings(set *policy.Settings) (found []Finding) {
 	for _, r := range set.Routes() {
 		var tables route.Require
 		r.EachRule(func(_ []string, rule *route.Rule) { tables = append(tables, slices.Concat(rule.Require...)...) })

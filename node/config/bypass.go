@@ -15,7 +15,7 @@ import (
 // This file describes the ways around a guard, which package policy finds.
 
 // bypassLeaks names each route that leads to the paths of another without one kind of its guards.
-func (c *Config) bypassLeaks(set *policy.Set) (l leaks) {
+func (c *Config) bypassLeaks(set *policy.Settings) (l leaks) {
 	for b := range set.Bypasses() {
 		through, guarded := b.Route.Name, b.Guarded.Name
 		l.found = append(l.found, Finding{

@@ -26,7 +26,7 @@ func (l *leaks) add(f Finding, barriers ...route.Barrier) {
 
 var leakChecks = []struct {
 	title string
-	run   func(*Config, *policy.Set) leaks
+	run   func(*Config, *policy.Settings) leaks
 }{
 	{"a route leads around a guard", (*Config).bypassLeaks},
 	{"a method is misspelled", (*Config).methodLeaks},

@@ -373,7 +373,7 @@ func (c *Config) LiveChanges(next *Config) []adminapi.SettingChange {
 }
 
 // Compile returns the routes and limits of a valid configuration, so that they can be examined. It reads no files.
-func (c *Config) Compile() (*policy.Set, error) {
+func (c *Config) Compile() (*policy.Settings, error) {
 	limits, err := c.apiLimits()
 	if err != nil {
 		return nil, err

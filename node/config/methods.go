@@ -52,7 +52,7 @@ func (c *Config) withMeantMethods(list []string) []string {
 }
 
 // methodLeaks names the misspelled methods. Requests with the meant method have to meet the rule too, and the policy counts them.
-func (c *Config) methodLeaks(set *policy.Set) (l leaks) {
+func (c *Config) methodLeaks(set *policy.Settings) (l leaks) {
 	misspelled := func(key, method, meant string) Finding {
 		return finding.New(key, fmt.Sprintf("%s has %s, which does not match the method %s", key, logging.Quote(method), meant),
 			fmt.Sprintf("write %q. If your application really has both methods, name both in the rules of its route", meant))

@@ -27,7 +27,7 @@ type place struct {
 }
 
 // placesOf returns where the tokens of an issuer can pass.
-func placesOf(set *policy.Set, issuer string) (places []place) {
+func placesOf(set *policy.Settings, issuer string) (places []place) {
 	add := func(p place) {
 		for _, a := range set.Audiences() {
 			if a.Issuer == issuer && a.CanPass(p.at, p.rule) {
@@ -74,7 +74,7 @@ func (p *place) tables() route.Require {
 }
 
 // sharedIssuerLeaks names each issuer whose tokens can pass although no required claim names the operator's account there.
-func (c *Config) sharedIssuerLeaks(set *policy.Set) (l leaks) {
+func (c *Config) sharedIssuerLeaks(set *policy.Settings) (l leaks) {
 	for i, e := range c.Auth.Issuers {
 		shared := issuers.SharedIssuer(e.Issuer)
 		namesAccount := func(claim string) bool { return shared.NamesAccount(claim, e.Require[claim]) }
@@ -123,7 +123,7 @@ func isEditable(claim string) bool {
 }
 
 // tokenLeaks names the audiences and claims of issuers that prove nothing about a caller.
-func (c *Config) tokenLeaks(set *policy.Set) (l leaks) {
+func (c *Config) tokenLeaks(set *policy.Settings) (l leaks) {
 	for i := range c.Auth.Issuers {
 		e := &c.Auth.Issuers[i]
 		places := placesOf(set, e.Issuer)
@@ -203,7 +203,7 @@ func claimBarriers(places []place, claim string, ofEntry bool) (barriers []route
 }
 
 // sharedRouteLeaks names the routes that take the tokens of several issuers or audiences, although no setting says so.
-func (c *Config) sharedRouteLeaks(set *policy.Set) (l leaks) {
+func (c *Config) sharedRouteLeaks(set *policy.Settings) (l leaks) {
 	var barriers []route.Barrier
 	var names, unbound []string
 	for _, e := range c.Auth.Issuers {
@@ -229,7 +229,7 @@ func (p *place) isUnnamed(a policy.Audience) bool {
 }
 
 // passesImplicitly reports whether an audience passes beside other audiences, only because no setting keeps it out.
-func (p *place) passesImplicitly(set *policy.Set) bool {
+func (p *place) passesImplicitly(set *policy.Settings) bool {
 	passing, unnamed := 0, 0
 	for _, a := range set.Audiences() {
 		if a.CanPass(p.at, p.rule) {
@@ -248,7 +248,7 @@ func (p *place) passesImplicitly(set *policy.Set) bool {
 }
 
 // ownKeyLeaks names the routes that look closed, because an issuer is bound to them and requires claims, and that take every customer's key.
-func (c *Config) ownKeyLeaks(set *policy.Set) (l leaks) {
+func (c *Config) ownKeyLeaks(set *policy.Settings) (l leaks) {
 	for _, e := range c.Auth.Issuers {
 		if len(e.Require) == 0 {
 			continue

@@ -23,7 +23,7 @@ const oldVersion, newVersion, onlyVersion = 0, 1, 0
 // version is one version of the settings, ready to decide samples.
 type version struct {
 	*Settings
-	set     *policy.Set
+	set     *policy.Settings
 	sampler *edge.Sampler
 	issuers []issuer.Settings
 	parents route.Parents

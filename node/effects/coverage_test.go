@@ -10,7 +10,7 @@ import (
 	"sluice/node/effects"
 )
 
-// Warnings ask policy.Set.Coverage, which cannot import the sampler. So there are two models of admission, and they must agree.
+// Warnings ask policy.Settings.Coverage, which cannot import the sampler. So there are two models of admission, and they must agree.
 func TestCells_AgreeWithCoverage(t *testing.T) { eachSeed(t, 0, 40, coverageAgrees) }
 
 // coverageKind returns the kind of a cell's caller in a coverage, or "". A coverage knows only sellers' callers.

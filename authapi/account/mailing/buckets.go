@@ -16,7 +16,7 @@ func (s *Service) clientAt(address netip.Addr, kind Kind) *policy.MailClient {
 //
 // If the caller chooses the address, all tags of a mailbox share one limit. A reset or a notice counts for its exact address.
 // Otherwise a stranger could register vera+x@example.com, and use up the mails of Vera's own account.
-func (s *Service) attempt(set *policy.Set, from *policy.MailClient, kind Kind, to Recipient) *policy.Attempt {
+func (s *Service) attempt(set *policy.Settings, from *policy.MailClient, kind Kind, to Recipient) *policy.Attempt {
 	counter, address := string(kind), to.Address
 	switch {
 	case kind.toChosenAddress():
@@ -40,7 +40,7 @@ func withoutTag(address string) string {
 
 // Buckets returns the limits on the mail that a user gets, or that a client's address causes. It returns none for other subjects,
 // or if no mail is sent. Refusals name such buckets too, but a node forgets them, and an invitation's refusal names only its sender.
-func (s *Service) Buckets(set *policy.Set, subject policy.Subject) (list []policy.SubjectBucket, err error) {
+func (s *Service) Buckets(set *policy.Settings, subject policy.Subject) (list []policy.SubjectBucket, err error) {
 	if !s.Configured() {
 		return nil, nil
 	}

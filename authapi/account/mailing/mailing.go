@@ -149,7 +149,7 @@ type Mail struct {
 	service  *Service
 	kind     Kind
 	to       Recipient
-	settings *policy.Set
+	settings *policy.Settings
 	client   netip.Addr
 	attempt  *policy.Attempt
 

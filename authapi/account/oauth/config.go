@@ -145,7 +145,7 @@ var ErrTrustEmail = errors.New("is for providers that do not say which addresses
 var providerName = regexp.MustCompile(`^[a-z][a-z0-9_-]{0,31}$`)
 
 // reservedNames are the words that stand below /api/v1/auth already. A test of package authapi compares them with the route table.
-// The list must not grow: a new endpoint there has edge.Route.Yields, so that a provider keeps its name.
+// The list must not grow: a new endpoint there has edge.Endpoint.Yields, so that a provider keeps its name.
 var reservedNames = []string{"verify", "register", "login", "refresh", "logout", "logout-all", "me", "password", "sessions", "exchange", "identities"}
 
 const authPath = "/api/v1/auth"

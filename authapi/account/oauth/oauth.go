@@ -75,8 +75,8 @@ func New(cfg Config) *Service {
 }
 
 // Routes returns the endpoints of this package.
-func (s *Service) Routes() []edge.Route {
-	return []edge.Route{
+func (s *Service) Routes() []edge.Endpoint {
+	return []edge.Endpoint{
 		{Method: "GET", Pattern: authPath + "/{provider}", Handle: s.handleBeginSignIn, Layer: edge.LayerSignIn, Query: signInQuery, Claims: s.hasProvider, Visited: true},
 		{Method: "GET", Pattern: authPath + "/{provider}/callback", Handle: s.handleCallback, Layer: edge.LayerSignIn, Query: edge.AnyQuery, Visited: true},
 		{Method: "POST", Pattern: authPath + "/exchange", Handle: s.handleExchange, Layer: edge.LayerSignIn},

@@ -57,7 +57,7 @@ type KeyBody struct {
 }
 
 // NewKeyBody returns a key as the API shows it, without its secret. k has been through [KeyStates.Apply].
-func NewKeyBody(set *policy.Set, k *state.APIKey, a policy.Account, usage *state.KeyUsage) *KeyBody {
+func NewKeyBody(set *policy.Settings, k *state.APIKey, a policy.Account, usage *state.KeyUsage) *KeyBody {
 	b := &KeyBody{
 		ID: k.ID, Prefix: k.Prefix, Name: k.Name, OrganizationID: k.OrganizationID, Scopes: k.Scopes, Environment: k.Environment,
 		CreatedBy: k.CreatedBy, CreatedAt: web.FormatTime(k.CreatedAt), ExpiresAt: web.TimeOrNull(k.ExpiresAt),
@@ -208,7 +208,7 @@ func (s *Service) newKey(c *edge.Call, req CreateKeyRequest) (state.APIKey, erro
 }
 
 // FillKey copies a request's fields into key. It returns all mistakes at once.
-func FillKey(set *policy.Set, now time.Time, key *state.APIKey, req CreateKeyRequest) error {
+func FillKey(set *policy.Settings, now time.Time, key *state.APIKey, req CreateKeyRequest) error {
 	wrong := req.Fill(key)
 	add := func(field, detail string) {
 		if detail != "" {
@@ -438,7 +438,7 @@ func (s *Service) permitUpdate(c *edge.Call, key *state.APIKey, cmd *state.Updat
 
 // KeyUpdate returns the command for a request without its actor and event, and the event's details. It returns all mistakes at once.
 // If the request changes nothing, the details are nil.
-func KeyUpdate(set *policy.Set, now time.Time, key *state.APIKey, req UpdateKeyRequest) (state.UpdateKey, []string, error) {
+func KeyUpdate(set *policy.Settings, now time.Time, key *state.APIKey, req UpdateKeyRequest) (state.UpdateKey, []string, error) {
 	cmd := state.UpdateKey{KeyID: key.ID}
 	var wrong []web.FieldError
 	var changed []string

@@ -40,7 +40,7 @@ func AccountOf(from replica.State, org *state.Organization, owner string, now ti
 }
 
 // EffectiveLimits returns the limits in force for a key, the tightest in the long run first.
-func EffectiveLimits(set *policy.Set, k *state.APIKey, a policy.Account) []EffectiveLimit {
+func EffectiveLimits(set *policy.Settings, k *state.APIKey, a policy.Account) []EffectiveLimit {
 	var list []EffectiveLimit
 	for _, l := range set.LimitsInForce(k, a) {
 		shown := EffectiveLimit{RateLimitBody: *RateLimitOf(l.Rule.Limit, l.Rule.Window), Source: SourceKey, Plan: web.TextOrNull(l.Plan)}

@@ -40,7 +40,7 @@ type KeyFilter struct {
 }
 
 // ReadKeyFilter reads the filters of a list, all mistakes at once.
-func ReadKeyFilter(set *policy.Set, query func(name string) string) (f KeyFilter, err error) {
+func ReadKeyFilter(set *policy.Settings, query func(name string) string) (f KeyFilter, err error) {
 	f = KeyFilter{environment: query("environment"), name: strings.ToLower(query("name")), createdBy: query("created_by"), scope: query("scope")}
 	var wrong []web.FieldError
 	add := func(bad bool, field, detail string) {

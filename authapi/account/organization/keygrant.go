@@ -13,7 +13,7 @@ import (
 
 // UnlistedScopes returns those of scopes that scopes.self_service keeps from a key of an organization. The key may keep the
 // scopes that it had. The result is nil for an organization that does not exist, because the change itself refuses that.
-func UnlistedScopes(from replica.State, client *replica.Client, set *policy.Set, organizationID string, scopes, had []string) ([]string, error) {
+func UnlistedScopes(from replica.State, client *replica.Client, set *policy.Settings, organizationID string, scopes, had []string) ([]string, error) {
 	unlisted := slices.DeleteFunc(set.Ungrantable(scopes), func(scope string) bool { return slices.Contains(had, scope) })
 	if len(unlisted) == 0 {
 		return nil, nil

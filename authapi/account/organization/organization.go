@@ -80,8 +80,8 @@ func New(cfg Config) *Service {
 }
 
 // Routes returns the endpoints of this package.
-func (s *Service) Routes() []edge.Route {
-	return []edge.Route{
+func (s *Service) Routes() []edge.Endpoint {
+	return []edge.Endpoint{
 		{Method: "POST", Pattern: "/api/v1/organizations", Handle: s.handleCreateOrganization, Creates: true, Layer: edge.LayerManaging, Auth: edge.AuthAny},
 		{Method: "GET", Pattern: "/api/v1/organizations", Handle: s.handleListOrganizations, Layer: edge.LayerManaging, Auth: edge.AuthAny, Scope: matrix[opReadOrganization].Scope, Query: organizationListQuery},
 		{Method: "GET", Pattern: "/api/v1/organizations/{id}", Handle: s.handleGetOrganization, Layer: edge.LayerManaging, Auth: edge.AuthAny},

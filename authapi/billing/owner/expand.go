@@ -72,7 +72,7 @@ func (s *Service) Expand(ctx context.Context, org *state.Organization, owners []
 }
 
 // choicesOf returns nil unless org is a seller: a stranger who has registered must not learn the settings.
-func choicesOf(set *policy.Set, org *state.Organization) *Choices {
+func choicesOf(set *policy.Settings, org *state.Organization) *Choices {
 	if !org.Seller {
 		return nil
 	}

@@ -36,7 +36,7 @@ type Change struct {
 }
 
 // Read checks the fields for an owner of org. The error is a *web.Problem or a *state.Refusal.
-func (f *Fields) Read(set *policy.Set, org *state.Organization, id string, now time.Time) (*Change, error) {
+func (f *Fields) Read(set *policy.Settings, org *state.Organization, id string, now time.Time) (*Change, error) {
 	changesTerms := f.Plan != nil || f.Overrides != nil || f.AnchorDay != nil || f.TimeZone != nil
 	if changesTerms && !org.Seller {
 		return nil, &state.Refusal{Code: state.CodeNotASeller}
@@ -71,7 +71,7 @@ func (f *Fields) Read(set *policy.Set, org *state.Organization, id string, now t
 // reader fills a Change. Each of its read methods returns what is wrong with a value, or "".
 type reader struct {
 	Change
-	set *policy.Set
+	set *policy.Settings
 	now time.Time
 }
 

@@ -47,7 +47,7 @@ func DescribeOverrides(list []Override) string {
 
 // ReadOverrides checks the overrides of an owner, or else of an organization. They must not have expired by now. wrong is the first
 // mistake, or "".
-func ReadOverrides(set *policy.Set, given []Override, ofOwner bool, now time.Time) (overrides state.Overrides, wrong string) {
+func ReadOverrides(set *policy.Settings, given []Override, ofOwner bool, now time.Time) (overrides state.Overrides, wrong string) {
 	if len(given) > maxOverrides {
 		return "", fmt.Sprintf("must have at most %d entries", maxOverrides)
 	}
@@ -64,7 +64,7 @@ func ReadOverrides(set *policy.Set, given []Override, ofOwner bool, now time.Tim
 	return state.NewOverrides(list...), ""
 }
 
-func (o Override) read(set *policy.Set, ofOwner bool, now time.Time) (read state.Override, wrong string) {
+func (o Override) read(set *policy.Settings, ofOwner bool, now time.Time) (read state.Override, wrong string) {
 	if o.Limit == nil {
 		return read, "must have a limit"
 	}

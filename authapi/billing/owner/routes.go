@@ -13,14 +13,14 @@ import (
 const listPath = "/api/v1/organizations/{id}/owners"
 
 // Routes returns the endpoints of this package.
-func (s *Service) Routes() []edge.Route {
-	one := func(method string, handle edge.Handler) edge.Route {
-		return edge.Route{
+func (s *Service) Routes() []edge.Endpoint {
+	one := func(method string, handle edge.Handler) edge.Endpoint {
+		return edge.Endpoint{
 			Method: method, Pattern: listPath + "/{owner}", Handle: handle, Layer: edge.LayerManaging, Auth: edge.AuthAny, EndsInText: true,
 			Creates: method == "PATCH", Revokes: method == "DELETE",
 		}
 	}
-	return []edge.Route{
+	return []edge.Endpoint{
 		{Method: "GET", Pattern: listPath, Handle: s.handleList, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: PageQuery},
 		one("GET", s.handleGet), one("PATCH", s.handleUpdate), one("DELETE", s.handleDelete),
 	}

@@ -27,7 +27,7 @@ type schedule struct {
 // Reschedule returns an owner's Billing after a change to this anchor day and time zone. It returns old if both stay the same.
 // It changes nothing: the caller stores the result, on the condition that the owner still has old, and that the deadline has not passed.
 // The deadline is the earliest calendar.Cycle.Deadline, or 0 if there is none.
-func Reschedule(ctx context.Context, limits policy.Limits, set *policy.Set, now time.Time, organization, owner string,
+func Reschedule(ctx context.Context, limits policy.Limits, set *policy.Settings, now time.Time, organization, owner string,
 	old calendar.Billing, anchorDay int64, timeZone string,
 ) (next calendar.Billing, deadline int64, err error) {
 	if old.AnchorDay() == anchorDay && old.TimeZone() == timeZone {

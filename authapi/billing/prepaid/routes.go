@@ -13,10 +13,10 @@ import (
 )
 
 // Routes returns the endpoints of this package.
-func (s *Service) Routes() []edge.Route {
+func (s *Service) Routes() []edge.Endpoint {
 	const all, one = "/api/v1/balances", "/api/v1/balances/{id}"
 	const read, manage = organization.OpReadBalances, organization.OpManageBalances
-	routes := []edge.Route{
+	routes := []edge.Endpoint{
 		{Method: "POST", Pattern: all, Handle: s.handleCreate, Creates: true},
 		{Method: "GET", Pattern: all, Handle: s.handleList, Query: ListQuery},
 		{Method: "GET", Pattern: one, Handle: s.onBalance(read, s.handleGet)},

@@ -89,7 +89,7 @@ func (s *Service) Periods(ctx context.Context, r Request) (*Periods, error) {
 
 // checkHasPeriods is for a policy without stored periods. It refuses one that can have none: a misspelled name would make every
 // invoice 0.
-func checkHasPeriods(set *policy.Set, name string) error {
+func checkHasPeriods(set *policy.Settings, name string) error {
 	if name == "" || name == policy.KeyQuota {
 		return nil
 	}

@@ -12,8 +12,8 @@ import (
 )
 
 // Routes returns the endpoints of this package.
-func (s *Service) Routes() []edge.Route {
-	return []edge.Route{
+func (s *Service) Routes() []edge.Endpoint {
+	return []edge.Endpoint{
 		{Method: "GET", Pattern: "/api/v1/organizations/{id}/usage", Handle: s.handleReport, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: ReportQuery},
 		{Method: "GET", Pattern: "/api/v1/organizations/{id}/usage/periods", Handle: s.handlePeriods, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: PeriodsQuery},
 		{Method: "GET", Pattern: "/api/v1/organizations/{id}/usage/top", Handle: s.handleTop, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: TopQuery},

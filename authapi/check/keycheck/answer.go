@@ -125,7 +125,7 @@ func appendList(b []byte, texts []string) []byte {
 }
 
 // appendListed is appendList for the scopes of a credential of a self-service organization.
-func appendListed(b []byte, set *policy.Set, scopes []string) []byte {
+func appendListed(b []byte, set *policy.Settings, scopes []string) []byte {
 	b = append(b, '[')
 	separator := ""
 	set.EachListed(scopes, func(scope string) { b, separator = appendText(append(b, separator...), scope), "," })

@@ -42,8 +42,8 @@ type Service struct {
 }
 
 // Routes returns the endpoints of this package.
-func (s *Service) Routes() []edge.Route {
-	return []edge.Route{
+func (s *Service) Routes() []edge.Endpoint {
+	return []edge.Endpoint{
 		{Method: "POST", Pattern: "/api/v1/keys/verify", Handle: s.handleVerify, Layer: edge.LayerService, Auth: edge.AuthKey, Scope: scopeVerify, Lean: true},
 		{Method: "POST", Pattern: "/api/v1/keys/verify-many", Handle: s.handleVerifyMany, Layer: edge.LayerService, Auth: edge.AuthKey, Scope: scopeVerify, Lean: true},
 		{Method: "POST", Pattern: "/api/v1/keys/leaks", Handle: s.handleLeaks, Layer: edge.LayerReports, Query: edge.AnyQuery},

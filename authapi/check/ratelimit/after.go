@@ -21,7 +21,7 @@ func chargesAfter(list []check) bool {
 
 // spendChecks charges the checks with "charge": "after". It comes last, because it cannot be undone. covered is false if one
 // of them leaves a debt.
-func (s *Service) spendChecks(set *policy.Set, slots []checkSlot) (covered bool, err error) {
+func (s *Service) spendChecks(set *policy.Settings, slots []checkSlot) (covered bool, err error) {
 	for i := range slots { // a call that fails must have charged none
 		if slot := &slots[i]; slot.after {
 			if err := slot.policy.Prepare(s.cfg.Limits, slot.charge); err != nil {

@@ -10,7 +10,7 @@ import (
 )
 
 // mayCheckBalance returns a 403 if the caller must not spend the balance that a check names with p and key.
-func mayCheckBalance(c *edge.Call, set *policy.Set, p *policy.Limit, key []byte) error {
+func mayCheckBalance(c *edge.Call, set *policy.Settings, p *policy.Limit, key []byte) error {
 	switch caller := c.Principal; {
 	case caller.IsTest():
 		return web.NewProblem(http.StatusForbidden, "forbidden", "a test key cannot spend a balance with a check; use a live key")

@@ -172,7 +172,7 @@ func (s *Service) answerChecks(c *edge.Call, buf *checkBuffers, list []check, si
 }
 
 // decideChecks decides all checks by what is live in set, together or each by itself. On an error nothing stays spent.
-func (s *Service) decideChecks(c *edge.Call, set *policy.Set, buf *checkBuffers, list []check, slots []checkSlot, single bool) (allowed bool, err error) {
+func (s *Service) decideChecks(c *edge.Call, set *policy.Settings, buf *checkBuffers, list []check, slots []checkSlot, single bool) (allowed bool, err error) {
 	var fields []web.FieldError
 	var failure error
 	for i := range list {
@@ -207,7 +207,7 @@ func (s *Service) decideChecks(c *edge.Call, set *policy.Set, buf *checkBuffers,
 }
 
 // resolve finds a check's limit and its charge. at is its index in the batch, or -1.
-func (s *Service) resolve(c *edge.Call, set *policy.Set, buf *checkBuffers, ch *check, slot *checkSlot, at int) error {
+func (s *Service) resolve(c *edge.Call, set *policy.Settings, buf *checkBuffers, ch *check, slot *checkSlot, at int) error {
 	fields := resolveCheck(set, ch, slot, at)
 	if slot.after && buf.reader.atomic {
 		fields = append(fields, web.FieldError{Field: checkPath(at, "charge"), Detail: `must not be "after" in an atomic batch, because such a charge is always spent`})
@@ -301,7 +301,7 @@ func (r *checkBuffers) asked(batch bool) (list []check, single bool, err error) 
 }
 
 // resolveCheck finds a check's limit, and returns what is wrong with its fields.
-func resolveCheck(set *policy.Set, ch *check, slot *checkSlot, at int) (fields []web.FieldError) {
+func resolveCheck(set *policy.Settings, ch *check, slot *checkSlot, at int) (fields []web.FieldError) {
 	wrong := func(f checkField, detail string) {
 		fields = append(fields, web.FieldError{Field: checkPath(at, f.name()), Detail: detail})
 	}
@@ -426,7 +426,7 @@ func (ch *check) calendarWindow(wrong func(checkField, string)) int64 {
 }
 
 // decideEach decides each check by itself. allowed says that all may pass. On an error nothing stays spent.
-func (s *Service) decideEach(set *policy.Set, buf *checkBuffers, slots []checkSlot) (allowed bool, err error) {
+func (s *Service) decideEach(set *policy.Settings, buf *checkBuffers, slots []checkSlot) (allowed bool, err error) {
 	var pending []int // in charges; only what needs another node allocates
 	buf.n = 0
 	for i := range slots {
@@ -480,7 +480,7 @@ func (s *Service) decideEach(set *policy.Set, buf *checkBuffers, slots []checkSl
 
 // decideTogether lets all checks pass, or spends from none. Each verdict says what its check alone would get. Checks that
 // only look come first: they must let one unit pass.
-func (s *Service) decideTogether(set *policy.Set, buf *checkBuffers, slots []checkSlot) (allowed bool, err error) {
+func (s *Service) decideTogether(set *policy.Settings, buf *checkBuffers, slots []checkSlot) (allowed bool, err error) {
 	buf.n = 0
 	whole := limiter.Admitted
 	for i := range slots {

@@ -98,7 +98,7 @@ func (s *Service) decideDescriptors(domain string, list []Descriptor) (statuses 
 }
 
 // limitDescriptors is LimitDescriptors under the settings set. If they were replaced meanwhile, it refunds and moved is true.
-func (s *Service) limitDescriptors(set *policy.Set, domain string, list []Descriptor) (statuses []DescriptorStatus, outcome limiter.Outcome, moved bool) {
+func (s *Service) limitDescriptors(set *policy.Settings, domain string, list []Descriptor) (statuses []DescriptorStatus, outcome limiter.Outcome, moved bool) {
 	statuses = make([]DescriptorStatus, len(list))
 	if !set.HasDomain(domain) {
 		s.unmatched.domain.Add(uint64(len(list)))
@@ -146,7 +146,7 @@ func (s *Service) UnmatchedDescriptors() (domain, entries uint64) {
 }
 
 // takeDescriptors decides all that are enforced together, and then those that are not.
-func (s *Service) takeDescriptors(set *policy.Set, statuses []DescriptorStatus) (whole limiter.Outcome, moved bool) {
+func (s *Service) takeDescriptors(set *policy.Settings, statuses []DescriptorStatus) (whole limiter.Outcome, moved bool) {
 	whole = limiter.Admitted
 	var charges []limiter.Charge
 	var of []*DescriptorStatus
@@ -186,7 +186,7 @@ func (s *Service) takeDescriptors(set *policy.Set, statuses []DescriptorStatus) 
 }
 
 // takeShadowDescriptor spends from a shadow policy if the request passes; otherwise it only looks.
-func (s *Service) takeShadowDescriptor(set *policy.Set, st *DescriptorStatus, passes bool) {
+func (s *Service) takeShadowDescriptor(set *policy.Settings, st *DescriptorStatus, passes bool) {
 	if !passes || st.cost == 0 {
 		st.Verdict = s.cfg.Limits.Peek(st.charge(max(st.cost, 1)))
 		return

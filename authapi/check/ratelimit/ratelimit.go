@@ -72,8 +72,8 @@ func New(cfg Config) *Service {
 }
 
 // Routes returns the endpoints of this package.
-func (s *Service) Routes() []edge.Route {
-	return []edge.Route{
+func (s *Service) Routes() []edge.Endpoint {
+	return []edge.Endpoint{
 		{Method: "POST", Pattern: "/api/v1/limits/check", Handle: s.handleCheck, Layer: edge.LayerAll, Auth: edge.AuthKey, Scope: scopeCheck, Lean: true, Foreign: true},
 		{Method: "POST", Pattern: "/api/v1/limits/check-many", Handle: s.handleChecks, Layer: edge.LayerAll, Auth: edge.AuthKey, Scope: scopeCheck, Lean: true, Foreign: true},
 		{Method: "POST", Pattern: "/api/v1/limits/refund", Handle: s.handleRefund, Layer: edge.LayerAll, Auth: edge.AuthKey, Scope: scopeReset, Lean: true, Foreign: true},

@@ -58,7 +58,7 @@ func (s Source) Watch(caller *credential.Principal, warn func(string)) replica.W
 // function that compares it with the state afterwards. That is nil if the caller gets no warnings.
 type comparison struct {
 	from   replica.State
-	set    *policy.Set
+	set    *policy.Settings
 	now    time.Time
 	caller *credential.Principal
 	left   *int // of maxRead

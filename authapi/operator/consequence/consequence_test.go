@@ -52,7 +52,7 @@ func (s *crowded) Keys(_, after string, limit int) (page []state.APIKey, err err
 
 type noSettings struct{ policy.InForce }
 
-func (noSettings) Live() *policy.Set { return new(policy.Set) }
+func (noSettings) Live() *policy.Settings { return new(policy.Settings) }
 
 func TestWatch_ReadsLittleOfAMillionKeys(t *testing.T) {
 	t.Parallel()

@@ -21,7 +21,7 @@ const maxReviewed = 1000
 type Risks struct {
 	advice.Tally
 	from replica.State
-	set  *policy.Set
+	set  *policy.Settings
 	now  time.Time
 
 	// An import has many keys that are alike.
@@ -30,7 +30,7 @@ type Risks struct {
 }
 
 // NewRisks returns Risks without warnings.
-func NewRisks(from replica.State, set *policy.Set, now time.Time) *Risks {
+func NewRisks(from replica.State, set *policy.Settings, now time.Time) *Risks {
 	return &Risks{from: from, set: set, now: now, known: map[policy.Risk]string{}}
 }
 

@@ -12,8 +12,8 @@ import (
 // This file finds the buckets of policies that count by host, by a header or by a segment of the path. They count the requests of
 // all organizations, so only operators can ask for them by their value.
 
-// byValue returns the target of a text for which [policy.Set.NamesValue] is true, with the refusals of its buckets.
-func (s *Service) byValue(ctx context.Context, set *policy.Set, text string) (*target, error) {
+// byValue returns the target of a text for which [policy.Settings.NamesValue] is true, with the refusals of its buckets.
+func (s *Service) byValue(ctx context.Context, set *policy.Settings, text string) (*target, error) {
 	subject, err := set.ExplainValue(s.Limits, text)
 	if err != nil {
 		return nil, err

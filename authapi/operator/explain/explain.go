@@ -197,8 +197,8 @@ type Service struct {
 }
 
 // Routes returns the endpoint for users and backends. It is a POST to keep a key's hash out of URLs.
-func (s *Service) Routes() []edge.Route {
-	return []edge.Route{{Method: "POST", Pattern: "/api/v1/organizations/{id}/why", Handle: s.handle, Layer: edge.LayerManaging, Auth: edge.AuthAny, ConsoleRead: true}}
+func (s *Service) Routes() []edge.Endpoint {
+	return []edge.Endpoint{{Method: "POST", Pattern: "/api/v1/organizations/{id}/why", Handle: s.handle, Layer: edge.LayerManaging, Auth: edge.AuthAny, ConsoleRead: true}}
 }
 
 // asker is who asks.

@@ -13,7 +13,7 @@ import (
 // review collects the warnings about the lines of an import. It is not safe for concurrent use.
 type review struct {
 	*consequence.Risks
-	set    *policy.Set
+	set    *policy.Settings
 	advice func(unlisted []string) string
 }
 

@@ -1,7 +1,7 @@
 // Package advice finds what an operator should be warned about in valid settings and keys. No request depends on it.
 //
 // [UnwrittenPrices] and [PricedRoutes] examine a policy's prices, and [ScopeWarning] a key's scopes. A [Tally] joins equal warnings.
-// Advice that needs the inside of a compiled policy.Set is in package policy.
+// Advice that needs the inside of a compiled policy.Settings is in package policy.
 package advice
 
 import (

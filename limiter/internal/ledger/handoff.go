@@ -208,7 +208,7 @@ func (l *Ledger) announce(old, v *roster.View) {
 
 // WriteHandoff writes l's handoff to w, and returns its description. The handoff holds l's own list of spending, followed by the
 // lists that l has inherited. The caller must have called l.Depart.
-func WriteHandoff(w io.Writer, l *Ledger) (bequest roster.Bequest, err error) {
+func WriteHandoff(w io.Writer, l *Ledger) (handoff roster.HandoffSummary, err error) {
 	out := roster.ListWriter{W: bufio.NewWriterSize(w, 64<<10), Digest: sha256.New()}
 	own, others, applied := l.handoffLists(l.View.Load().OwnLoss)
 	if len(others) >= roster.MaxLists {
@@ -242,7 +242,7 @@ func WriteHandoff(w io.Writer, l *Ledger) (bequest roster.Bequest, err error) {
 	if out.Err == nil {
 		out.Err = out.W.Flush()
 	}
-	bequest = roster.Bequest{MarkMillis: mark, Applied: applied, Bytes: out.Count}
-	out.Digest.Sum(bequest.List[:0])
-	return bequest, out.Err
+	handoff = roster.HandoffSummary{MarkMillis: mark, Applied: applied, Bytes: out.Count}
+	out.Digest.Sum(handoff.List[:0])
+	return handoff, out.Err
 }

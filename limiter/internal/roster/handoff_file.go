@@ -40,9 +40,9 @@ const (
 	entrySubwindow = 4 // the entry is for one subwindow of a sliding window, so HandoffEntry.N is a subwindow's number
 )
 
-// Bequest is the summary of a handoff, in which a leaving node lists what it has spent. The summary is sent to the heir. It also
+// HandoffSummary is the summary of a handoff, in which a leaving node lists what it has spent. The summary is sent to the heir. It also
 // supplies the values for the log entry that removes the node (rule.Leave).
-type Bequest struct {
+type HandoffSummary struct {
 	List       [32]byte // the SHA-256 of the handoff
 	MarkMillis int64    // the leaving node's high-water mark in Unix milliseconds; it acted in no window that begins later
 	// Applied is the log index of the latest node removal that the leaving node knew when it wrote the handoff. A later removal
@@ -119,7 +119,7 @@ func (o *ListWriter) Entries(list []HandoffEntry) {
 func (o *ListWriter) End() { o.Bytes([]byte{0, 0, 0, 0}) }
 
 // ReadHandoff reads a handoff with at most maxEntries entries, and returns it with its SHA-256. It checks every value, because
-// the bytes come from another node or from a disk. If the bytes are malformed, the error wraps rule.ErrBequest.
+// the bytes come from another node or from a disk. If the bytes are malformed, the error wraps rule.ErrHandoff.
 func ReadHandoff(r io.Reader, maxEntries int) (*Handoff, [32]byte, error) {
 	in := listReader{r: bufio.NewReaderSize(r, 64<<10), digest: sha256.New()}
 	var digest [32]byte
@@ -209,12 +209,12 @@ func (in *listReader) bytes(n int) []byte {
 func (in *listReader) int64() int64 { return int64(binary.LittleEndian.Uint64(in.bytes(8))) }
 
 // fail returns the error for a handoff that cannot be read. If an I/O error occurred, it returns that error. If the handoff is
-// malformed or ends too early, it returns an error that wraps rule.ErrBequest. The parameter what names the faulty part.
+// malformed or ends too early, it returns an error that wraps rule.ErrHandoff. The parameter what names the faulty part.
 func (in *listReader) fail(what string) error {
 	if in.err != nil && !errors.Is(in.err, io.EOF) && !errors.Is(in.err, io.ErrUnexpectedEOF) {
 		return in.err
 	}
-	return fmt.Errorf("%w: %s", rule.ErrBequest, what)
+	return fmt.Errorf("%w: %s", rule.ErrHandoff, what)
 }
 
 // entry reads the next entry, and reports whether all its values are valid.

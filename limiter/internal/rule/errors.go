@@ -11,13 +11,13 @@ var (
 	ErrDamaged = errors.New("limiter: mark file is damaged")
 	// ErrInUse is returned by Open if another process holds the directory.
 	ErrInUse = errors.New("limiter: directory is in use by another process")
-	// ErrNotLeaving is returned by WriteBequest if Leave has not been called, because a node cannot hand over shares that it is
+	// ErrNotLeaving is returned by WriteHandoff if Leave has not been called, because a node cannot hand over shares that it is
 	// still spending.
 	ErrNotLeaving = errors.New("limiter: this node does not leave")
-	// ErrLeaving is returned by StoreBequest if this node cannot take over the shares of a leaving node, usually because this
+	// ErrLeaving is returned by StoreHandoff if this node cannot take over the shares of a leaving node, usually because this
 	// node is leaving too. Try another node.
 	ErrLeaving = errors.New("limiter: this node takes no list")
-	// ErrBequest is returned by StoreBequest if the bytes are not the expected handoff (a leaving node's list of what it has
+	// ErrHandoff is returned by StoreHandoff if the bytes are not the expected handoff (a leaving node's list of what it has
 	// spent), or if the handoff is too long for this node.
-	ErrBequest = errors.New("limiter: malformed list")
+	ErrHandoff = errors.New("limiter: malformed list")
 )

@@ -55,7 +55,7 @@ type Leave struct {
 	Heir string
 	// MarkMillis is the leaver's high-water mark in Unix milliseconds. The leaver did not act in any window that begins later.
 	MarkMillis int64
-	// List is the SHA-256 of the leaver's handoff (its counts), which the heir has stored. It is the same value as Bequest.List.
+	// List is the SHA-256 of the leaver's handoff (its counts), which the heir has stored. It is the same value as HandoffSummary.List.
 	// It is zero if the leaver was removed without a handoff. Its shares are then lost in all windows that begin by MarkMillis.
 	List [32]byte
 }

@@ -12,7 +12,7 @@ import (
 // simOffer is a handoff that a leaving node has sent to an heir, and that the heir has acknowledged.
 type simOffer struct {
 	heir    int
-	bequest roster.Bequest
+	handoff roster.HandoffSummary
 }
 
 // Depart simulates Limiter.Leave. The node n stops spending and lending, even after a restart.
@@ -46,25 +46,25 @@ func HandOff(s *Sim, n, heir *SimNode, lost bool) {
 		return
 	}
 	var data bytes.Buffer
-	bequest, err := ledger.WriteHandoff(&data, n.Led)
+	handoff, err := ledger.WriteHandoff(&data, n.Led)
 	if err == nil {
 		var stored *roster.Handoff
 		stored, _, err = roster.ReadHandoff(bytes.NewReader(data.Bytes()), 1<<20)
 		if err == nil {
-			heir.Led.AddHandoff(bequest.List, stored)
+			heir.Led.AddHandoff(handoff.List, stored)
 			if heir.handoffs == nil {
 				heir.handoffs = map[[32]byte][]byte{}
 			}
-			heir.handoffs[bequest.List] = data.Bytes()
+			heir.handoffs[handoff.List] = data.Bytes()
 		}
 	}
 	if err != nil {
 		s.fail("list: %s hands over to %s: %v", n.ID, heir.ID, err)
 		return
 	}
-	s.logf("%s hands a list of %d bytes to %s, mark %d, lost %t", n.ID, bequest.Bytes, heir.ID, bequest.MarkMillis, lost)
+	s.logf("%s hands a list of %d bytes to %s, mark %d, lost %t", n.ID, handoff.Bytes, heir.ID, handoff.MarkMillis, lost)
 	if !lost {
-		n.offers = append(n.offers, simOffer{heir.Index, bequest})
+		n.offers = append(n.offers, simOffer{heir.Index, handoff})
 	}
 }
 
@@ -81,13 +81,13 @@ func CommitLeave(s *Sim, n *SimNode, back int) {
 	if n.left || heir.left || slices.Equal(s.Members, []int{n.Index}) {
 		return
 	}
-	if !s.opt.anyLeave && slices.ContainsFunc(st.Leaves, func(f rule.Leave) bool { return f.Heir == n.ID && f.Index > o.bequest.Applied }) {
+	if !s.opt.anyLeave && slices.ContainsFunc(st.Leaves, func(f rule.Leave) bool { return f.Heir == n.ID && f.Index > o.handoff.Applied }) {
 		s.logf("leave of %s is refused: it became an heir", n.ID)
 		return
 	}
 	n.left = true
 	st.Leaves = append(slices.Clip(st.Leaves), rule.Leave{
-		Index: uint64(len(s.Log) + 1), Leaver: n.ID, Heir: heir.ID, MarkMillis: o.bequest.MarkMillis, List: o.bequest.List,
+		Index: uint64(len(s.Log) + 1), Leaver: n.ID, Heir: heir.ID, MarkMillis: o.handoff.MarkMillis, List: o.handoff.List,
 	})
 	s.Log = append(s.Log, st)
 	s.logf("%s left its shares to %s", n.ID, heir.ID)

@@ -75,7 +75,7 @@ const (
 var opNames = [...]string{
 	"advance", "edge", "take", "horizon", "leader", "join", "remove", "replace", "reorder", "learn", "late", "limit", "crash",
 	"start", "clock", "pause", "resume", "cut", "split", "heal", "net", "replay", "news", "sweep", "refund", "reset",
-	"hand back", "forget", "stall", "die", "depart", "bequeath", "leave", "lose lists", "hoard", "drain", "govern", "census",
+	"hand back", "forget", "stall", "die", "depart", "bequeath", "leave", "lose lists", "hoard", "drain", "govern", "summary",
 	"write off", "raise", "restart", "adopt", "report", "restore", "recover", "steady", "lose", "settle", "claim",
 }
 

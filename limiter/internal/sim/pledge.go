@@ -51,7 +51,7 @@ func (s *Sim) WriteOff(n, heir *SimNode) {
 		heir.handoffs = map[[32]byte][]byte{}
 	}
 	heir.handoffs[sum] = data
-	n.offers = []simOffer{{heir.Index, roster.Bequest{List: sum, MarkMillis: s.Horizon, Applied: uint64(len(s.Log))}}}
+	n.offers = []simOffer{{heir.Index, roster.HandoffSummary{List: sum, MarkMillis: s.Horizon, Applied: uint64(len(s.Log))}}}
 	CommitLeave(s, n, 0)
 }
 

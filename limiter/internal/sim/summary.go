@@ -37,8 +37,8 @@ func tokenFile(s *Sim, n *SimNode, how int, boot uint64) *mapped.TokenFile {
 	return f
 }
 
-// TakeSummary simulates Limiter.TakeCensus: n collects a spend summary from each node that it reaches. The summary says when that
-// node last spent from its token buckets. n also inherits the summary of each leaving node, as in Limiter.StoreCensus.
+// TakeSummary simulates Limiter.TakeSpendSummary: n collects a spend summary from each node that it reaches. The summary says when that
+// node last spent from its token buckets. n also inherits the summary of each leaving node, as in Limiter.StoreSpendSummary.
 func TakeSummary(s *Sim, n *SimNode) {
 	if !n.Up || n.paused {
 		return
@@ -58,7 +58,7 @@ func TakeSummary(s *Sim, n *SimNode) {
 			n.Led.Tokens.Evidence.InheritSummary(s.Instant(n), answer)
 		}
 	}
-	s.logf("%s takes a census: %t", n.ID, n.Led.Tokens.Evidence.EndSummary(s.Instant(n), summary, running))
+	s.logf("%s takes a spend summary: %t", n.ID, n.Led.Tokens.Evidence.EndSummary(s.Instant(n), summary, running))
 }
 
 // switchRoster simulates Limiter.Switch: n collects the summary of each node that it reaches, once that node has switched too.

@@ -19,7 +19,7 @@ func TestAgeCode_RoundsDown(t *testing.T) {
 	}
 }
 
-func FuzzCensus(f *testing.F) {
+func FuzzSpendSummary(f *testing.F) {
 	f.Add(tokenbucket.EncodeSummary((&roster.SpendSummary{Nodes: []string{"a", "b"}, Known: 5e9, Due: 1, Ages: []byte{3, 255}})))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		c := tokenbucket.DecodeSummary(b)

@@ -259,7 +259,7 @@ func PledgeList(node string, list []rule.Pledge, horizon int64) ([]byte, error) 
 	var entries []roster.HandoffEntry
 	for _, p := range list {
 		if !rule.ValidPledge(p) {
-			return nil, rule.ErrBequest // the pledge is for a kind of window that only a newer version of Sluice knows
+			return nil, rule.ErrHandoff // the pledge is for a kind of window that only a newer version of Sluice knows
 		}
 		entries = append(entries, roster.HandoffEntry{
 			ID: p.Bucket, N: p.Number, Net: p.Units * rule.Unit, Span: rule.SpanOf(p.Window), Alg: rule.FixedWindow,

@@ -10,7 +10,7 @@ import (
 	"sluice/limiter/internal/sim"
 )
 
-func FuzzReadBequest(f *testing.F) {
+func FuzzReadHandoff(f *testing.F) {
 	s := sim.LeaveSim(2, rule.Rule{Limit: 10, Window: 3600, Algorithm: rule.SlidingWindow})
 	s.Spend(3)
 	sim.Depart(s, s.Nodes[0])

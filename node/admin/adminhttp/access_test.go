@@ -167,14 +167,14 @@ func TestAdminRoutes_EachWithEachRole(t *testing.T) {
 	t.Parallel()
 	read, operate := secret.New(), secret.New()
 	a := accessOf(t, trust.AdminConfig{LocalRole: "none", ReadToken: tomlfile.Secret(read), Token: tomlfile.Secret(operate)})
-	var routes []Route
+	var routes []Endpoint
 	seen := map[string]bool{}
 	for _, e := range adminapi.Endpoints() {
 		if want, ok := adminRoles[e.Pattern]; !ok || want != e.Role {
 			t.Errorf("%s asks for %s, want %s (decided on: %t)", e.Pattern, e.Role, want, ok)
 		}
 		seen[e.Pattern] = true
-		routes = append(routes, Route{e, func(w http.ResponseWriter, _ *http.Request) error {
+		routes = append(routes, Endpoint{e, func(w http.ResponseWriter, _ *http.Request) error {
 			w.WriteHeader(http.StatusNoContent)
 			return nil
 		}})

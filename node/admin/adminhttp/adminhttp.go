@@ -47,19 +47,19 @@ const (
 // sees the text of a *web.AdminProblem and of the cluster's known errors. Any other error goes only to the log.
 type Handler func(w http.ResponseWriter, r *http.Request) error
 
-// Route is an endpoint with its handler.
-type Route struct {
+// Endpoint is an endpoint with its handler.
+type Endpoint struct {
 	adminapi.Endpoint
 	Handler Handler
 }
 
 // Raw returns the route of a call whose handler reads the request and writes the answer itself.
-func Raw[In, Out any](call adminapi.Call[In, Out], handler Handler) Route {
-	return Route{Endpoint: call.Endpoint, Handler: handler}
+func Raw[In, Out any](call adminapi.Call[In, Out], handler Handler) Endpoint {
+	return Endpoint{Endpoint: call.Endpoint, Handler: handler}
 }
 
 // NewMux returns a handler that serves the routes, each only to callers who have its role.
-func NewMux(access *Access, log *slog.Logger, routes []Route) http.Handler {
+func NewMux(access *Access, log *slog.Logger, routes []Endpoint) http.Handler {
 	mux := http.NewServeMux()
 	for _, route := range routes {
 		mux.HandleFunc(route.Pattern, func(w http.ResponseWriter, r *http.Request) {

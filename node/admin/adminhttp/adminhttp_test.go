@@ -92,7 +92,7 @@ func TestAdminChange_Bodies(t *testing.T) {
 		}
 		return map[string]string{"removed": in.Node}, nil
 	})
-	mux := NewMux(accessOf(t, trust.AdminConfig{LocalRole: "operate"}), slog.New(slog.DiscardHandler), []Route{route})
+	mux := NewMux(accessOf(t, trust.AdminConfig{LocalRole: "operate"}), slog.New(slog.DiscardHandler), []Endpoint{route})
 	server := httptest.NewServer(mux)
 	defer server.Close()
 	long := `{"node":"` + strings.Repeat("x", maxBody) + `"}`

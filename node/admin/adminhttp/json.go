@@ -22,13 +22,13 @@ import (
 const maxBody = 64 << 10
 
 // Get returns the route of a call that changes nothing. It refuses query parameters that the call does not declare.
-func Get[Out any](call adminapi.Call[url.Values, Out], fn func(r *http.Request) (Out, error)) Route {
+func Get[Out any](call adminapi.Call[url.Values, Out], fn func(r *http.Request) (Out, error)) Endpoint {
 	return get(call.Endpoint, func(r *http.Request) (any, error) { return fn(r) })
 }
 
 // get is the body of [Get]. It has no type parameters, so that it is compiled once and not for each call.
-func get(e adminapi.Endpoint, fn func(r *http.Request) (any, error)) Route {
-	return Route{Endpoint: e, Handler: func(w http.ResponseWriter, r *http.Request) error {
+func get(e adminapi.Endpoint, fn func(r *http.Request) (any, error)) Endpoint {
+	return Endpoint{Endpoint: e, Handler: func(w http.ResponseWriter, r *http.Request) error {
 		if err := CheckQuery(r, e.Query); err != nil {
 			return err
 		}
@@ -83,19 +83,19 @@ func RequireType(r *http.Request, mediaType string) error {
 
 // JSON returns the route of a call whose body is exactly one JSON object. The context of the request that fn gets ends after
 // [ChangeTimeout].
-func JSON[In, Out any](call adminapi.Call[In, Out], fn func(r *http.Request, in In) (Out, error)) Route {
+func JSON[In, Out any](call adminapi.Call[In, Out], fn func(r *http.Request, in In) (Out, error)) Endpoint {
 	return JSONUpTo(call, maxBody, fn)
 }
 
 // JSONUpTo is [JSON] for a body of up to maxBytes, which is a multiple of 1 KiB.
-func JSONUpTo[In, Out any](call adminapi.Call[In, Out], maxBytes int64, fn func(r *http.Request, in In) (Out, error)) Route {
+func JSONUpTo[In, Out any](call adminapi.Call[In, Out], maxBytes int64, fn func(r *http.Request, in In) (Out, error)) Endpoint {
 	newInput := func() any { return new(In) }
 	return post(call.Endpoint, maxBytes, newInput, func(r *http.Request, in any) (any, error) { return fn(r, *in.(*In)) })
 }
 
 // post is the body of [JSONUpTo], as get is of [Get]. fn receives the pointer that newInput has returned.
-func post(e adminapi.Endpoint, maxBytes int64, newInput func() any, fn func(r *http.Request, in any) (any, error)) Route {
-	return Route{Endpoint: e, Handler: func(w http.ResponseWriter, r *http.Request) error {
+func post(e adminapi.Endpoint, maxBytes int64, newInput func() any, fn func(r *http.Request, in any) (any, error)) Endpoint {
+	return Endpoint{Endpoint: e, Handler: func(w http.ResponseWriter, r *http.Request) error {
 		in := newInput()
 		var body bytes.Buffer
 		if err := decode(w, r, maxBytes, in, &body); err != nil {

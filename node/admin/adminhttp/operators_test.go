@@ -52,7 +52,7 @@ func TestOperators_HaveNames(t *testing.T) {
 		got = Operator(r)
 		return nil
 	}
-	mux := NewMux(a, slog.New(slog.DiscardHandler), []Route{
+	mux := NewMux(a, slog.New(slog.DiscardHandler), []Endpoint{
 		Raw(adminapi.ListAuditEvents, handler), Raw(adminapi.ResetPassword, handler), Raw(adminapi.DisableUser, handler),
 		Raw(adminapi.CheckSettings, handler),
 	})

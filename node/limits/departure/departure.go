@@ -318,14 +318,14 @@ func (d *Departure) bequeathTo(ctx context.Context, lim *limiter.Limiter, heir, 
 		f.Close()
 		os.Remove(path)
 	}()
-	q, err := lim.WriteBequest(f)
+	q, err := lim.WriteHandoff(f)
 	if err != nil {
 		return fmt.Errorf("write list: %w", err)
 	}
-	if err := d.sendBequest(ctx, heir, q, f); err != nil {
+	if err := d.sendHandoff(ctx, heir, q, f); err != nil {
 		return err
 	}
-	d.leaveCensus(ctx, lim, heir)
+	d.leaveSpendSummary(ctx, lim, heir)
 	now := d.cfg.Clock()
 	result, err := d.cfg.Replica.Propose(ctx, consensus.NewRequestID(), state.Leave{
 		Leaver: d.cfg.Self, Heir: heir, List: q.List[:], Mark: q.MarkMillis, Applied: q.Applied,
@@ -341,19 +341,19 @@ func (d *Departure) bequeathTo(ctx context.Context, lim *limiter.Limiter, heir, 
 	return nil
 }
 
-// sendBequest sends the list in parts. Each answer gives the offset of the next part.
-func (d *Departure) sendBequest(ctx context.Context, heir string, q limiter.Bequest, r io.ReaderAt) error {
-	buf := make([]byte, bequestChunk)
+// sendHandoff sends the list in parts. Each answer gives the offset of the next part.
+func (d *Departure) sendHandoff(ctx context.Context, heir string, q limiter.HandoffSummary, r io.ReaderAt) error {
+	buf := make([]byte, handoffChunk)
 	var offset int64
 	for failures := 0; ; {
-		part := bequestPart{list: q.List, offset: offset, total: q.Bytes, data: buf[:min(int64(len(buf)), q.Bytes-offset)]}
+		part := handoffPart{list: q.List, offset: offset, total: q.Bytes, data: buf[:min(int64(len(buf)), q.Bytes-offset)]}
 		if _, err := r.ReadAt(part.data, offset); err != nil {
 			return fmt.Errorf("read list: %w", err)
 		}
-		reply, err := func() (bequestReply, error) {
+		reply, err := func() (handoffReply, error) {
 			ctx, cancel := context.WithTimeout(ctx, peer.ServerTimeout)
 			defer cancel()
-			return callBequest(ctx, d.cfg.Network.Client(), heir, part)
+			return callHandoff(ctx, d.cfg.Network.Client(), heir, part)
 		}()
 		var refused *peer.RefusedError
 		switch {

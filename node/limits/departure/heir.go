@@ -46,11 +46,11 @@ func OpenHeir(data *datadir.Dir, store func(leaver string, list [32]byte, r io.R
 }
 
 // take stores one part. leaver is an authenticated node id, so it is safe as a file name.
-func (h *Heir) take(leaver string, part bequestPart) (bequestReply, error) {
+func (h *Heir) take(leaver string, part handoffPart) (handoffReply, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if list, ok := h.stored[leaver]; ok && list == part.list {
-		return bequestReply{Have: part.total, Stored: true}, nil // the answer was lost
+		return handoffReply{Have: part.total, Stored: true}, nil // the answer was lost
 	}
 	in := h.coming[leaver]
 	if in == nil || in.list != part.list || in.total != part.total || part.offset == 0 {
@@ -58,7 +58,7 @@ func (h *Heir) take(leaver string, part bequestPart) (bequestReply, error) {
 		h.coming[leaver] = in
 	}
 	if part.offset != in.have || part.offset+int64(len(part.data)) > part.total {
-		return bequestReply{Have: in.have}, nil
+		return handoffReply{Have: in.have}, nil
 	}
 	path := filepath.Join(h.dir, leaver)
 	flags := os.O_WRONLY | os.O_CREATE
@@ -67,36 +67,36 @@ func (h *Heir) take(leaver string, part bequestPart) (bequestReply, error) {
 	}
 	f, err := os.OpenFile(path, flags, 0o600)
 	if err != nil {
-		return bequestReply{}, fmt.Errorf("take in a list: %w", err)
+		return handoffReply{}, fmt.Errorf("take in a list: %w", err)
 	}
 	_, err = f.WriteAt(part.data, part.offset)
 	if err = errors.Join(err, f.Close()); err != nil {
-		return bequestReply{}, fmt.Errorf("take in a list: %w", err)
+		return handoffReply{}, fmt.Errorf("take in a list: %w", err)
 	}
 	if in.have += int64(len(part.data)); in.have < in.total {
-		return bequestReply{Have: in.have}, nil
+		return handoffReply{Have: in.have}, nil
 	}
 	delete(h.coming, leaver)
 	if f, err = os.Open(path); err != nil {
-		return bequestReply{}, fmt.Errorf("take in a list: %w", err)
+		return handoffReply{}, fmt.Errorf("take in a list: %w", err)
 	}
 	err = errors.Join(h.store(leaver, part.list, f), f.Close(), os.Remove(path))
 	switch {
-	case errors.Is(err, limiter.ErrLeaving), errors.Is(err, limiter.ErrBequest), errors.Is(err, limiter.ErrConfig):
-		return bequestReply{}, &peer.RefusedError{Reason: err.Error()}
+	case errors.Is(err, limiter.ErrLeaving), errors.Is(err, limiter.ErrHandoff), errors.Is(err, limiter.ErrConfig):
+		return handoffReply{}, &peer.RefusedError{Reason: err.Error()}
 	case err != nil:
-		return bequestReply{}, err
+		return handoffReply{}, err
 	}
 	h.stored[leaver] = part.list
-	return bequestReply{Have: part.total, Stored: true}, nil
+	return handoffReply{Have: part.total, Stored: true}, nil
 }
 
-func (d *Departure) serveBequest(_ context.Context, caller string, part bequestPart) (bequestReply, error) {
+func (d *Departure) serveHandoff(_ context.Context, caller string, part handoffPart) (handoffReply, error) {
 	if d.cfg.Limiter() == nil {
-		return bequestReply{}, state.ErrUnavailable
+		return handoffReply{}, state.ErrUnavailable
 	}
 	if d.cfg.Draining() {
-		return bequestReply{}, &peer.RefusedError{Reason: "this node is stopping too"}
+		return handoffReply{}, &peer.RefusedError{Reason: "this node is stopping too"}
 	}
 	return d.cfg.Heir.take(caller, part)
 }

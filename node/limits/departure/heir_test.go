@@ -53,7 +53,7 @@ func TestHeir_TakesPartsInOrder(t *testing.T) {
 				t.Fatalf("seed %d, round %d: no end", seed, round)
 			}
 			n := min(int64(rng.IntN(100)), int64(len(whole))-offset)
-			reply, err := h.take("nod_a", bequestPart{list: list, offset: offset, total: int64(len(whole)), data: whole[offset : offset+n]})
+			reply, err := h.take("nod_a", handoffPart{list: list, offset: offset, total: int64(len(whole)), data: whole[offset : offset+n]})
 			if err != nil {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
@@ -73,7 +73,7 @@ func TestHeir_TakesPartsInOrder(t *testing.T) {
 		if stored != 1 || !bytes.Equal(got, whole) {
 			t.Fatalf("seed %d, round %d: stored %d times, %d of %d bytes", seed, round, stored, len(got), len(whole))
 		}
-		again, err := h.take("nod_a", bequestPart{list: list, offset: 0, total: int64(len(whole)), data: whole})
+		again, err := h.take("nod_a", handoffPart{list: list, offset: 0, total: int64(len(whole)), data: whole})
 		if err != nil || !again.Stored || stored != 1 {
 			t.Errorf("seed %d: a repeated part: %+v, %v, stored %d times", seed, again, err, stored)
 		}
@@ -81,10 +81,10 @@ func TestHeir_TakesPartsInOrder(t *testing.T) {
 	for _, test := range []struct {
 		err     error
 		refused bool
-	}{{limiter.ErrLeaving, true}, {limiter.ErrBequest, true}, {errors.New("disk"), false}} {
+	}{{limiter.ErrLeaving, true}, {limiter.ErrHandoff, true}, {errors.New("disk"), false}} {
 		fails = test.err
 		var refused *peer.RefusedError
-		if _, err := h.take("nod_b", bequestPart{total: 1, data: []byte{1}}); err == nil || errors.As(err, &refused) != test.refused {
+		if _, err := h.take("nod_b", handoffPart{total: 1, data: []byte{1}}); err == nil || errors.As(err, &refused) != test.refused {
 			t.Errorf("%v: got %v", test.err, err)
 		}
 	}

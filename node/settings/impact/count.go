@@ -29,7 +29,7 @@ type customer struct {
 }
 
 // planIn returns the stored name of the plan that applies, or policy.PlanNone.
-func (who customer) planIn(set *policy.Set) string {
+func (who customer) planIn(set *policy.Settings) string {
 	for _, plan := range []string{who.plan, who.inherited} {
 		if set.HasPlan(plan) {
 			return set.StoredPlan(plan)
@@ -39,7 +39,7 @@ func (who customer) planIn(set *policy.Set) string {
 }
 
 // callerIn returns the kind of caller that stands for an organization's keys.
-func (who customer) callerIn(set *policy.Set) string {
+func (who customer) callerIn(set *policy.Settings) string {
 	if set.IsSelfService(&state.Organization{Seller: who.seller}) {
 		return policy.OwnersKeys
 	}
@@ -113,7 +113,7 @@ func (c *Change) countOwners(n *counts, org *state.Organization) (err error) {
 func (c *Change) countCustomer(n *counts, who customer, overrides state.Overrides) {
 	n.customers[who]++
 	for _, o := range overrides.All() {
-		applies := func(set *policy.Set) bool { return set.AppliesOverride(o.Policy, who.kind == kindOwner) }
+		applies := func(set *policy.Settings) bool { return set.AppliesOverride(o.Policy, who.kind == kindOwner) }
 		if (o.ExpiresAt == 0 || o.ExpiresAt > c.Now.UnixMilli()) && c.loses(applies) {
 			n.byPolicy.add(o.Policy, "override", 1)
 		}
@@ -130,7 +130,7 @@ func (c *Change) countQuotas(n *counts) error {
 		case err != nil, n.late():
 			return false, err
 		case r.Balance != nil:
-			if c.loses(func(set *policy.Set) bool { return set.SpendsBalance(r.Balance.Name) }) {
+			if c.loses(func(set *policy.Settings) bool { return set.SpendsBalance(r.Balance.Name) }) {
 				n.byPolicy.add(r.Balance.Name.Policy, "balance", 1)
 			} else if c.missesLowAt(r.Balance) {
 				n.keptLowAt.add(r.Balance.Name.Policy, "balance", 1)
@@ -157,7 +157,7 @@ func (c *Change) missesLowAt(b *quota.Balance) bool {
 
 // countPeriod counts a quota that is lost while its present window is in use.
 func (c *Change) countPeriod(n *counts, id quota.ID, r *quota.Record, book *quota.Book) {
-	if !c.loses(func(set *policy.Set) bool { return set.CountsQuota(c.Limits, id, r.Label) }) || !c.running(id, r, book) {
+	if !c.loses(func(set *policy.Settings) bool { return set.CountsQuota(c.Limits, id, r.Label) }) || !c.running(id, r, book) {
 		return
 	}
 	const noun = "running period"

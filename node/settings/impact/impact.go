@@ -32,7 +32,7 @@ type State interface {
 type Change struct {
 	// Before is nil if the previous settings are not known, as after a change of the files. Then every record that After does not
 	// use counts as a loss.
-	Before, After *policy.Set
+	Before, After *policy.Settings
 
 	State   State
 	Limits  policy.Limits
@@ -81,12 +81,12 @@ func (c *Change) missingSellerNotes() (notes []string, err error) {
 }
 
 // loses reports whether the settings use a record before the change, and not after it.
-func (c *Change) loses(uses func(*policy.Set) bool) bool {
+func (c *Change) loses(uses func(*policy.Settings) bool) bool {
 	return !uses(c.After) && (c.Before == nil || uses(c.Before))
 }
 
 func (c *Change) losesPlan(plan string) bool {
-	return plan != "" && c.loses(func(set *policy.Set) bool { return set.HasPlan(plan) })
+	return plan != "" && c.loses(func(set *policy.Settings) bool { return set.HasPlan(plan) })
 }
 
 // names returns the names under which the operator knows what is lost.

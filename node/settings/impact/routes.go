@@ -11,7 +11,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// coverage is the result of [policy.Set.Coverage].
+// coverage is the result of [policy.Settings.Coverage].
 type coverage map[policy.Caller]policy.Payment
 
 // routeChange is a route of the new settings. before is nil if the route is new, or if the previous settings are not known.
@@ -127,7 +127,7 @@ func (c *Change) accessNotes(n *counts, routes []routeChange) (notes []string) {
 }
 
 // callerKinds returns the kinds of a customer's live requests.
-func (who customer) callerKinds(set *policy.Set) []string {
+func (who customer) callerKinds(set *policy.Settings) []string {
 	if who.kind == kindOwner {
 		return []string{policy.OwnersKeys, policy.OwnersTokens}
 	}
@@ -136,7 +136,7 @@ func (who customer) callerKinds(set *policy.Set) []string {
 
 // begunToAdmit reports whether a route admits a customer, all of whose live requests for its path were refused before.
 func (c *Change) begunToAdmit(who customer, r routeChange) bool {
-	admits := func(v coverage, set *policy.Set) bool {
+	admits := func(v coverage, set *policy.Settings) bool {
 		for caller := range v {
 			if caller.Plan == who.planIn(set) && slices.Contains(who.callerKinds(set), caller.Kind) {
 				return true

@@ -23,7 +23,7 @@ const (
 
 // standing is an organization under one version of the settings.
 type standing struct {
-	set *policy.Set
+	set *policy.Settings
 	org *state.Organization
 }
 

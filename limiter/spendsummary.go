@@ -13,25 +13,25 @@ import (
 	"sluice/limiter/internal/tokenbucket"
 )
 
-// MaxCensus is the maximum length in bytes of the result of [Limiter.Census] or [Limiter.Switched].
-const MaxCensus = tokenbucket.MaxSummary + binary.MaxVarintLen64
+// MaxSpendSummary is the maximum length in bytes of the result of [Limiter.SpendSummary] or [Limiter.Switched].
+const MaxSpendSummary = tokenbucket.MaxSummary + binary.MaxVarintLen64
 
-// Census returns this node's spend summary, which says when the node last spent from its token buckets. The summary is the input
-// for another node's TakeCensus or StoreCensus. Census returns nil if the node keeps no files.
-func (l *Limiter) Census() []byte {
+// SpendSummary returns this node's spend summary, which says when the node last spent from its token buckets. The summary is the input
+// for another node's TakeSpendSummary or StoreSpendSummary. SpendSummary returns nil if the node keeps no files.
+func (l *Limiter) SpendSummary() []byte {
 	if summary := l.ledger.Tokens.Evidence.OwnSummary(l.instant()); summary != nil {
 		return tokenbucket.EncodeSummary(summary)
 	}
 	return nil
 }
 
-// TakeCensus refills the token buckets that lost tokens through a change of the roster. It collects a summary from each node of
-// when the node last spent from each bucket. A bucket that was unused for long enough must be full. TakeCensus reports whether
+// TakeSpendSummary refills the token buckets that lost tokens through a change of the roster. It collects a summary from each node of
+// when the node last spent from each bucket. A bucket that was unused for long enough must be full. TakeSpendSummary reports whether
 // nothing is left to do. Call it about once a second, from one goroutine.
 //
-// If TakeCensus needs summaries, it calls the function ask. Within ten seconds, that function must call Census on all other nodes
+// If TakeSpendSummary needs summaries, it calls the function ask. Within ten seconds, that function must call SpendSummary on all other nodes
 // and pass their answers to add, one at a time.
-func (l *Limiter) TakeCensus(ask func(add func(node string, census []byte))) bool {
+func (l *Limiter) TakeSpendSummary(ask func(add func(node string, spendSummary []byte))) bool {
 	v, summaries := l.ledger.View.Load(), l.ledger.Tokens.Evidence.Summaries()
 	if len(v.Rosters) < 2 || len(summaries) > 0 && summaries[0].Roster == v.Newest() {
 		return true
@@ -88,12 +88,12 @@ func (l *Limiter) awaitsSwitch(charges []Charge, t rule.Instant) bool {
 	return false
 }
 
-// StoreCensus durably stores a leaving node's summary of when it last spent from its token buckets. The parameter leaver is that
-// node's ID. The parameter b is the result of Census on that node, called after Leave. From then on, this node's own summary also
+// StoreSpendSummary durably stores a leaving node's summary of when it last spent from its token buckets. The parameter leaver is that
+// node's ID. The parameter b is the result of SpendSummary on that node, called after Leave. From then on, this node's own summary also
 // covers the leaving node's spending.
 //
-// StoreCensus returns ErrBequest, ErrLeaving or a file error if it fails.
-func (l *Limiter) StoreCensus(leaver string, b []byte) error {
+// StoreSpendSummary returns ErrHandoff, ErrLeaving or a file error if it fails.
+func (l *Limiter) StoreSpendSummary(leaver string, b []byte) error {
 	l.handoffMu.Lock()
 	defer l.handoffMu.Unlock()
 	summary := tokenbucket.DecodeSummary(b)
@@ -101,13 +101,13 @@ func (l *Limiter) StoreCensus(leaver string, b []byte) error {
 	case l.left.Load() || l.cfg.Dir == "":
 		return ErrLeaving
 	case summary == nil || summary.Nodes[0] != leaver:
-		return ErrBequest
+		return ErrHandoff
 	}
 	l.ledger.Tokens.Evidence.InheritSummary(l.instant(), summary)
 	return durable.WriteFile(filepath.Join(l.cfg.Dir, tokenbucket.SummaryName), ".new", tokenbucket.EncodeSummary(summary))
 }
 
-// loadSummary reads the file that StoreCensus wrote, if it exists. The file says when departed nodes last spent from their token
+// loadSummary reads the file that StoreSpendSummary wrote, if it exists. The file says when departed nodes last spent from their token
 // buckets.
 func (l *Limiter) loadSummary() error {
 	if l.cfg.Dir == "" {
@@ -115,7 +115,7 @@ func (l *Limiter) loadSummary() error {
 	}
 	b, err := os.ReadFile(filepath.Join(l.cfg.Dir, tokenbucket.SummaryName))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("read census: %w", err)
+		return fmt.Errorf("read spend summary: %w", err)
 	}
 	l.ledger.Tokens.Evidence.InheritedSummary.Store(tokenbucket.DecodeSummary(b))
 	return nil

@@ -12,16 +12,16 @@ import (
 )
 
 const (
-	pathCensus     = "/v1/census"
-	pathLastCensus = "/v1/census/last"
-	pathSwitched   = "/v1/census/switched"
-	maxCensusBody  = limiter.MaxCensus + 16
+	pathSpendSummary     = "/v1/census"
+	pathLastSpendSummary = "/v1/census/last"
+	pathSwitched         = "/v1/census/switched"
+	maxSpendSummaryBody  = limiter.MaxSpendSummary + 16
 
-	censusTimeout = 5 * time.Second
-	// censusCalls bounds the answers that are in memory at a time.
-	censusCalls = 8
-	// censusRest is the longest pause between attempts while a member does not answer.
-	censusRest = 16 * time.Second
+	summaryTimeout = 5 * time.Second
+	// summaryCalls bounds the answers that are in memory at a time.
+	summaryCalls = 8
+	// summaryRest is the longest pause between attempts while a member does not answer.
+	summaryRest = 16 * time.Second
 	// switchTimeout is how long a node waits for a roster to begin on its own clock, after it has begun on a caller's.
 	switchTimeout = time.Second
 )
@@ -32,9 +32,9 @@ func (d *Departure) KeepShares(ctx context.Context, lim *limiter.Limiter) {
 	defer cancel()
 	var next time.Time
 	for rest := time.Second; ; {
-		if time.Now().After(next) && lim.TakeCensus(func(add func(string, []byte)) {
-			d.askMembers(ctx, pathCensus, struct{}{}, maxCensusBody, anyMember, add)
-			next, rest = time.Now().Add(rest), min(2*rest, censusRest)
+		if time.Now().After(next) && lim.TakeSpendSummary(func(add func(string, []byte)) {
+			d.askMembers(ctx, pathSpendSummary, struct{}{}, maxSpendSummaryBody, anyMember, add)
+			next, rest = time.Now().Add(rest), min(2*rest, summaryRest)
 		}) {
 			rest = time.Second
 		}
@@ -73,7 +73,7 @@ func (d *Departure) KeepSwitching(ctx context.Context, lim *limiter.Limiter) {
 func (d *Departure) switchRoster(ctx context.Context, lim *limiter.Limiter, index uint64) {
 	if d.cfg.FSM.Level() >= state.Level16 {
 		lim.Switch(index, func(add func(string, []byte)) {
-			d.askMembers(ctx, pathSwitched, index, maxCensusBody, d.cfg.Gossip.IsAlive, add)
+			d.askMembers(ctx, pathSwitched, index, maxSpendSummaryBody, d.cfg.Gossip.IsAlive, add)
 		})
 	}
 }
@@ -84,11 +84,11 @@ func anyMember(string) bool { return true }
 func (d *Departure) askMembers(
 	ctx context.Context, path string, request any, maxBytes int64, chosen func(id string) bool, add func(id string, answer []byte),
 ) {
-	ctx, cancel := context.WithTimeout(ctx, censusTimeout)
+	ctx, cancel := context.WithTimeout(ctx, summaryTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	calls := make(chan struct{}, censusCalls)
+	calls := make(chan struct{}, summaryCalls)
 	for _, m := range d.cfg.Membership.Members() {
 		if m.ID == d.cfg.Self || !chosen(m.ID) {
 			continue
@@ -106,19 +106,19 @@ func (d *Departure) askMembers(
 	wg.Wait()
 }
 
-// leaveCensus hands the heir this node's last census. Without it, the others' new parts of token buckets begin empty.
-func (d *Departure) leaveCensus(ctx context.Context, lim *limiter.Limiter, heir string) {
-	ctx, cancel := context.WithTimeout(ctx, censusTimeout)
+// leaveSpendSummary hands the heir this node's last spend summary. Without it, the others' new parts of token buckets begin empty.
+func (d *Departure) leaveSpendSummary(ctx context.Context, lim *limiter.Limiter, heir string) {
+	ctx, cancel := context.WithTimeout(ctx, summaryTimeout)
 	defer cancel()
-	if _, err := peer.Call[struct{}](ctx, d.cfg.Network.Client(), heir, pathLastCensus, lim.Census(), peer.MaxSmallBody); err != nil {
+	if _, err := peer.Call[struct{}](ctx, d.cfg.Network.Client(), heir, pathLastSpendSummary, lim.SpendSummary(), peer.MaxSmallBody); err != nil {
 		d.cfg.Log.Info("token buckets not handed over", "to", heir, "error", err)
 	}
 }
 
-func (d *Departure) registerCensus(s *peer.Server) {
-	peer.Handle(s, pathCensus, peer.Members, peer.MaxSmallBody, func(context.Context, string, struct{}) ([]byte, error) {
+func (d *Departure) registerSpendSummary(s *peer.Server) {
+	peer.Handle(s, pathSpendSummary, peer.Members, peer.MaxSmallBody, func(context.Context, string, struct{}) ([]byte, error) {
 		if lim := d.cfg.Limiter(); lim != nil {
-			return lim.Census(), nil
+			return lim.SpendSummary(), nil
 		}
 		return nil, state.ErrUnavailable
 	})
@@ -135,9 +135,9 @@ func (d *Departure) registerCensus(s *peer.Server) {
 		}
 		return nil, state.ErrUnavailable
 	})
-	peer.Handle(s, pathLastCensus, peer.Members, maxCensusBody, func(_ context.Context, caller string, b []byte) (struct{}, error) {
+	peer.Handle(s, pathLastSpendSummary, peer.Members, maxSpendSummaryBody, func(_ context.Context, caller string, b []byte) (struct{}, error) {
 		if lim := d.cfg.Limiter(); lim != nil {
-			return struct{}{}, lim.StoreCensus(caller, b)
+			return struct{}{}, lim.StoreSpendSummary(caller, b)
 		}
 		return struct{}{}, state.ErrUnavailable
 	})
