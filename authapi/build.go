@@ -10,6 +10,7 @@ import (
 	"sluice/authapi/account/mailing"
 	"sluice/authapi/account/oauth"
 	"sluice/authapi/account/organization"
+	"sluice/authapi/base/memory"
 	"sluice/authapi/base/smtp"
 	"sluice/authapi/billing/owner"
 	"sluice/authapi/billing/prepaid"
@@ -122,7 +123,7 @@ func (s *Server) buildHandlers() {
 	})
 	s.Gateway = gateway.New(gateway.Config{
 		Edge: s.Edge, Browsers: s.Browsers, Clock: cfg.Clock, Logger: cfg.Logger, State: cfg.State, Tracer: cfg.Tracer,
-		Warnings: s.Warnings, HTTP: listener, Memory: password.AvailableMemory(), Dial: cfg.Dial,
+		Warnings: s.Warnings, HTTP: listener, Memory: memory.Available(), Dial: cfg.Dial,
 	})
 	s.idempotency = idempotency.New(cfg.State, cfg.Sealer, s.Credentials)
 	s.Checks = ratelimit.New(ratelimit.Config{

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/base/memory"
 	"sluice/authapi/check/grpcapi"
-	"sluice/authapi/password"
 	"sluice/authapi/password/hashworker"
 	"sluice/authapi/replica"
 	"sluice/authapi/traffic/meter"
@@ -199,8 +199,8 @@ func Open(ctx context.Context, cfg config.Config, opts ...Option) (_ *Node, err 
 	if n.files, n.cfg.HTTP.MaxConns, err = checkFiles(&n.cfg, raiseFiles, n.log); err != nil {
 		return nil, err
 	}
-	if memory := password.AvailableMemory(); n.cfg.FitMemory(memory) {
-		n.log.Info("bounds are lowered to fit the memory", "memory_bytes", memory, "max_allowances", n.cfg.Limits.MaxAllowances,
+	if available := memory.Available(); n.cfg.FitMemory(available) {
+		n.log.Info("bounds are lowered to fit the memory", "memory_bytes", available, "max_allowances", n.cfg.Limits.MaxAllowances,
 			"max_buckets", n.cfg.Limits.MaxBuckets, "credential_cache_bytes", n.cfg.Auth.CredentialCacheBytes)
 	}
 	if err := n.openStores(ctx); err != nil {

@@ -33,6 +33,7 @@ import (
 	"golang.org/x/crypto/argon2"
 
 	"sluice/authapi/base/histogram"
+	"sluice/authapi/base/memory"
 	"sluice/authapi/base/queue"
 	"sluice/raftfsm/state"
 )
@@ -121,7 +122,7 @@ func HashesAtOnce(cfg Argon2Config) int {
 		return cfg.Workers
 	}
 	each := int64(max(cfg.MemoryKiB, hashFloor.memoryKiB)) << 10
-	return int(max(min(int64(runtime.GOMAXPROCS(0)/2), AvailableMemory()/8/each), 1))
+	return int(max(min(int64(runtime.GOMAXPROCS(0)/2), memory.Available()/8/each), 1))
 }
 
 // New returns a Hasher. It starts no goroutines; the caller runs [Hasher.Survey].

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"syscall"
 
-	"sluice/authapi/password"
+	"sluice/authapi/base/memory"
 	"sluice/cmd/sluice/internal/devcluster"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node"
@@ -60,10 +60,10 @@ func (c *Command) Run(ctx context.Context, env shell.Env) error {
 
 	level := new(slog.LevelVar)
 	log := newLogger(cfg.Log, level, env)
-	if limit, set := password.LimitMemory(); set {
+	if limit, set := memory.Limit(); set {
 		log.Info("memory is limited by the process's control group", "go_memory_limit", limit)
 	}
-	boundGarbage(uint64(password.AvailableMemory()))
+	boundGarbage(uint64(memory.Available()))
 	stdlog.SetFlags(0)
 	stdlog.SetOutput(libraryLog{log})
 
