@@ -17,6 +17,7 @@ import (
 	"sluice/authapi/edge/conn"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/limiter"
 )
@@ -68,6 +69,11 @@ type Sampled struct {
 	Token           bool // the application gets the Authorization that the caller has sent
 }
 
+// noBlocks is the state of a Sampler. Its requests bring their credentials' records, so they read nothing else.
+type noBlocks struct{ replica.State }
+
+func (noBlocks) Blocked(netip.Addr, int64) bool { return false }
+
 // SampleTime is when all made-up requests come.
 var SampleTime = time.Date(2030, time.January, 1, 0, 0, 0, 0, time.UTC)
 
@@ -80,7 +86,7 @@ func NewSampler(set *policy.Settings, auth apiconfig.Auth, listener apiconfig.HT
 	}
 	s := new(Sampler)
 	s.edge, err = New(Config{
-		Limits: policy.Unspent{}, Credentials: store, Browsers: browser.New(store, auth, listener),
+		State: noBlocks{}, Limits: policy.Unspent{}, Credentials: store, Browsers: browser.New(store, auth, listener),
 		Acceptor: conn.New(conn.Config{Clock: clock, Logger: log}), Clock: clock, Logger: log, Console: console, Auth: auth, HTTP: listener,
 	})
 	if err != nil {

@@ -64,7 +64,7 @@ func failure(kind string) string { return fmt.Sprintf("data: {\"error\":{\"type\
 var endings = map[string][]ending{
 	"gateway": append(refusals((*billingFixture).send),
 		ending{"The response states its final cost", responds(200, events(opening+output+closing)), "admitted", served(statedCost)},
-		ending{"A [subscription](../protect/gateway.md#when-streams-end) ends, and has stated no cost", leavesSubscription(confirmation), "admitted", served(routeCost)},
+		ending{"A [subscription](streams.md) ends, and has stated no cost", leavesSubscription(confirmation), "admitted", served(routeCost)},
 		ending{"a subscription has stated a cost", leavesSubscription(confirmation + opening), "admitted", served(openingCost)},
 		ending{"the events of a subscription are free", perEvent(leavesSubscription(confirmation + output)), "admitted", served(routeCost)},
 		ending{"the client leaves before the confirmation", (*billingFixture).leaveBeforeConfirmation, "admitted", served(routeCost)},

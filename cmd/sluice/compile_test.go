@@ -9,7 +9,7 @@ import (
 // compiledAgain says which other packages Go may compile a second time for the tests of a directory. The first row that matches counts.
 var compiledAgain = []struct{ tests, allowed string }{
 	// A package's own test support imports the package.
-	{"authapi", "authapi/apitest authapi/check/grpcapi"},
+	{"authapi", "authapi/apitest"},
 	{"node", "node/nodetest"},
 	{"raftfsm", "raftfsm/fsmtest"},
 	// The simulator of quotas runs real allowances, and needs the unexported number of safeguards.
@@ -17,7 +17,7 @@ var compiledAgain = []struct{ tests, allowed string }{
 	// These tests compare unexported results with a server, for settings that they read as users write them.
 	{"node/effects", "node/adminapi node/config node/config/privilege node/config/trust node/report/webhook"},
 	// Only the wiring lies between these packages and a test's server.
-	{"authapi/...", "authapi authapi/apitest"},
+	{"authapi/...", "authapi authapi/apitest authapi/check/grpcapi"},
 }
 
 // If a directory has tests inside its package, Go builds a variant of the package with them. It then compiles again every package that

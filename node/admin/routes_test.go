@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/authapi"
 	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
 	"sluice/node/config/privilege"
@@ -17,7 +18,7 @@ import (
 func TestRoutes_ServeEveryDeclaredCall(t *testing.T) {
 	t.Parallel()
 	var served []string
-	for _, route := range (&Server{}).routes() {
+	for _, route := range (&Server{cfg: Config{API: new(authapi.Server)}}).routes() {
 		served = append(served, route.Pattern)
 	}
 	declared := privilege.Calls()
@@ -38,7 +39,7 @@ func TestRoutes_AnotherMethodIsNotFound(t *testing.T) {
 	r, w := httptest.NewRequest(http.MethodGet, "http://localhost"+adminapi.RemoveMember.Endpoint.Path(), nil), httptest.NewRecorder()
 	r.RemoteAddr = "127.0.0.1:5"
 	r.Header.Set(adminapi.OperatorHeader, "1")
-	adminhttp.NewMux(access, log, (&Server{}).routes()).ServeHTTP(w, r)
+	adminhttp.NewMux(access, log, (&Server{cfg: Config{API: new(authapi.Server)}}).routes()).ServeHTTP(w, r)
 	if w.Code != http.StatusNotFound || w.Header().Get("Content-Type") != "application/problem+json" || !strings.Contains(w.Body.String(), `"not_found"`) {
 		t.Errorf("got %d %s", w.Code, w.Body)
 	}

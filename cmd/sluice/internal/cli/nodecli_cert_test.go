@@ -25,7 +25,7 @@ func TestCert(t *testing.T) {
 	secrets := []string{"SLUICE_SECRETS__CLUSTER=" + secret.New(), "SLUICE_SECRETS__KEY=" + secret.New()}
 	config := filepath.Join(dir, "node.toml")
 	text := "cluster = \"blue\"\ndata_dir = \"data\"\ninitial_members = [\"127.0.0.1:7100\"]\n[peer]\nlisten = \"127.0.0.1:7100\"\n" +
-		"tls_cert = \"node/cluster/peer.crt\"\ntls_key = \"node/cluster/peer.key\"\ntls_ca = \"ca/peer-ca.crt\"\n"
+		"tls_cert = \"node/peer.crt\"\ntls_key = \"node/peer.key\"\ntls_ca = \"ca/peer-ca.crt\"\n"
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
