@@ -69,7 +69,7 @@ func parse(source string, data []byte) (document map[string]any, text []byte, pr
 	unit := unitOfName(tokenPrice.ReplaceAllString(string(text[match[2]:match[3]]), "token_prices"))
 	switch {
 	case unit == "":
-	case strings.HasPrefix(problem.Message, "U+"), strings.HasSuffix(problem.Message, "too large"): // these may look like whole numbers
+	case strings.HasPrefix(problem.Message, "U+"), strings.Contains(problem.Message, "too large"): // these may look like whole numbers
 		problem.Message += ": " + unit
 	case !soundValue.Match(text[match[4]:]):
 		problem.Message = "want a whole number: " + unit

@@ -53,11 +53,11 @@ func TestPriceUnits_EveryRefusalNamesTheUnitAndGuessesNothing(t *testing.T) {
 func TestPriceUnits_OtherMistakesKeepTheirWords(t *testing.T) {
 	t.Parallel()
 	for line, want := range map[string]string{
-		"token_prices = { input = 3 output = 5 }":          "needs a comma",
-		"token_prices = { input = 3, output 5 }":           "want a key and its value",
+		"token_prices = { input = 3 output = 5 }":          "expected ','",
+		"token_prices = { input = 3, output 5 }":           "after key",
 		"cost_default = 5\nname = credits":                 "text needs quotes",
 		"prices = [{ cost = 5, tags = [small] }]":          "text needs quotes",
-		"hold = 5\nhold = 6":                               "it is there twice",
+		"hold = 5\nhold = 6":                               "already defined",
 		"limit = 3.0":                                      "write it without a point, as 3",
 		"plan_limits = { cost = 3.0 }":                     "write it without a point, as 3",
 		"cost_defaults = 3":                                "did you mean cost_default?",

@@ -18,17 +18,11 @@ const Mark = "\ufeff"
 
 // Error says why a text cannot be read. It quotes nothing of the text, which may be a secret.
 type Error struct {
-	Line, Column int // from 1, the column in bytes; 0 if the whole text is concerned
+	Line, Column int // from 1, the column in bytes
 	Problem      string
 }
 
-// Error returns the problem, after the line number if there is one.
-func (e *Error) Error() string {
-	if e.Line == 0 {
-		return e.Problem
-	}
-	return fmt.Sprintf("line %d: %s", e.Line, e.Problem)
-}
+func (e *Error) Error() string { return fmt.Sprintf("line %d: %s", e.Line, e.Problem) }
 
 // Decode returns text without a byte-order mark, and with line feeds if its lines end with carriage returns alone. It returns
 // an *Error for text that is not UTF-8 or holds a NUL byte.
@@ -53,15 +47,11 @@ func Decode(text []byte) ([]byte, error) {
 	}
 }
 
-// Unmark removes a byte-order mark and refuses UTF-16 and NUL bytes. Unlike Decode, it does not require valid UTF-8.
+// Unmark removes a byte-order mark and refuses NUL bytes. Unlike Decode, it does not require valid UTF-8.
 func Unmark(text []byte) ([]byte, error) {
 	text = bytes.TrimPrefix(text, []byte(Mark))
-	at := bytes.IndexByte(text, 0)
-	switch {
-	case bytes.HasPrefix(text, []byte("\xff\xfe")), bytes.HasPrefix(text, []byte("\xfe\xff")), at >= 0 && 4*bytes.Count(text, []byte{0}) >= len(text):
-		return nil, &Error{Problem: "it is UTF-16: save it as UTF-8"}
-	case at >= 0:
-		return nil, errorAt(text, at, "it has a NUL byte, and text is wanted")
+	if at := bytes.IndexByte(text, 0); at >= 0 {
+		return nil, errorAt(text, at, "it has a NUL byte, as UTF-16 does: save it as UTF-8")
 	}
 	return text, nil
 }

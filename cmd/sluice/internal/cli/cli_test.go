@@ -78,8 +78,8 @@ func TestInput_RefusedBeforeTheCall(t *testing.T) {
 	}{
 		{"plans.a.limit = 1\nname = \"M\xfcller\"\n", "FILE:2:10: it is not UTF-8", []string{"settings", "apply", "--yes", "FILE"}},
 		{"name = \"M\xfcller\"\n", "FILE:1:10: it is not UTF-8", []string{"settings", "diff", "FILE"}},
-		{"\xff\xfen\x00", "FILE: it is UTF-16", []string{"settings", "diff", "FILE"}},
-		{"\xff\xfes\x00", "FILE: it is UTF-16", []string{"cluster", "keyring", "install", "--key-file", "FILE"}},
+		{"\xff\xfen\x00", "FILE:1:4: it has a NUL byte, as UTF-16 does", []string{"settings", "diff", "FILE"}},
+		{"\xff\xfes\x00", "FILE:1:4: it has a NUL byte, as UTF-16 does", []string{"cluster", "keyring", "install", "--key-file", "FILE"}},
 		{"[{}]", "jq -c '.[]' FILE", []string{"import", "FILE"}},
 		{"a,b\n", "FILE: it is CSV", []string{"import", "FILE"}},
 		{"", "--organization is empty", []string{"key", "list", "--organization", ""}},
