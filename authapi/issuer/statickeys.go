@@ -12,6 +12,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/go-json-experiment/json/jsontext"
+
 	"sluice/authapi/web"
 	"sluice/raftfsm/base/textfile"
 )
@@ -81,9 +83,10 @@ func isJSON(text string) bool { return strings.IndexAny(strings.TrimLeft(text, a
 
 func (set *staticKeys) readJSON(text string) error {
 	var top struct{ Kty string }
-	_, broken := errors.AsType[*json.SyntaxError](json.Unmarshal([]byte(text), &top))
+	_ = json.Unmarshal([]byte(text), &top) // a list has no such member
+	at, mistake := web.SyntaxMistake(web.UnmarshalStrictly([]byte(text), new(jsontext.Value), web.Lenient))
+	broken := mistake != ""
 	if broken {
-		at, _ := web.SyntaxMistake([]byte(text))
 		line := 1 + strings.Count(text[:at], "\n")
 		if r, _ := utf8.DecodeRuneInString(text[at:]); textfile.Lookalike(r) != "" {
 			return fmt.Errorf("is not valid JSON in its line %d: %U is %s", line, r, textfile.Lookalike(r))

@@ -2,53 +2,85 @@ package web
 
 import (
 	"bytes"
-	"encoding/json"
+	"cmp"
 	"errors"
 	"reflect"
 	"strconv"
 	"strings"
+
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
 )
 
-// WrongType returns the first field in a JSON text whose value does not fit its type in v, and says what the value must be. Call it
-// after a [json.UnmarshalTypeError], whose own field and offset depend on the version of Go. field has the names of struct fields,
-// without the indexes of arrays or the keys of maps. detail is "" if every value fits.
-func WrongType(text []byte, v any) (field, detail string) {
-	return wrongType(bytes.TrimSpace(text), reflect.TypeOf(v), make(fieldPath, 0, maxDepth))
+// UnmarshalStrictly reads JSON into v. It refuses names that are unknown, repeated or in another case, unless options allow them.
+func UnmarshalStrictly(b []byte, v any, options ...json.Options) error {
+	return json.Unmarshal(b, v, json.RejectUnknownMembers(true), json.JoinOptions(options...))
 }
 
-func wrongType(value []byte, t reflect.Type, at fieldPath) (field, detail string) {
-	for t.Kind() == reflect.Pointer {
-		t = t.Elem()
+// Lenient accepts what encoding/json accepts: names in any case, repeated names, and half of a surrogate pair.
+var Lenient = json.JoinOptions(json.MatchCaseInsensitiveNames(true), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+
+// FieldMistake is a member of a JSON text that does not fit its Go type.
+type FieldMistake struct {
+	// Field has the names that lead to the member, without the indexes of arrays. Indexed has those too.
+	Field, Indexed string
+	Detail         string
+	Amount         bool // the field has the tag `web:"amount"`, and the value is a number that is not an int64
+}
+
+// WrongField describes an error of [UnmarshalStrictly] for b and v. It returns the zero value if the error does not concern a member.
+func WrongField(err error, b []byte, v any) (m FieldMistake) {
+	if twice, ok := errors.AsType[*jsontext.SyntacticError](err); ok && errors.Is(err, jsontext.ErrDuplicateName) {
+		m = fieldAt(reflect.TypeOf(v), twice.JSONPointer, true)
+		return FieldMistake{Field: m.Field, Detail: "is given twice"}
 	}
-	isObject := bytes.HasPrefix(value, []byte("{")) && (t.Kind() == reflect.Struct || t.Kind() == reflect.Map)
-	isArray := bytes.HasPrefix(value, []byte("[")) && (t.Kind() == reflect.Slice || t.Kind() == reflect.Array)
-	if (!isObject && !isArray) || reflect.PointerTo(t).Implements(reflect.TypeFor[json.Unmarshaler]()) {
-		wrong, ok := errors.AsType[*json.UnmarshalTypeError](json.Unmarshal(value, reflect.New(t).Interface()))
-		if !ok {
-			return "", ""
-		}
-		return at.String(), "must be " + jsonTypeName(wrong.Type) + QuotesHint(value, wrong.Type.Kind())
+	wrong, ok := errors.AsType[*json.SemanticError](err)
+	if !ok || wrong.GoType == nil {
+		return m
 	}
-	d := json.NewDecoder(bytes.NewReader(value))
-	_, err := d.Token()
-	for err == nil && detail == "" && d.More() {
-		var key json.Token
-		if isObject {
-			key, _ = d.Token() // Decode fails too then
+	if errors.Is(err, json.ErrUnknownName) {
+		m = fieldAt(reflect.TypeOf(v), wrong.JSONPointer, true)
+		return FieldMistake{Field: m.Field, Detail: "is not known"}
+	}
+	m = fieldAt(reflect.TypeOf(v), wrong.JSONPointer, false)
+	m.Amount = m.Amount && wrong.JSONKind == '0'
+	m.Detail = "must be " + jsonTypeName(wrong.GoType) + QuotesHint(b[min(int(wrong.ByteOffset), len(b)):], wrong.GoType.Kind())
+	return m
+}
+
+// fieldAt names the place of a pointer in a value of type t. Without withKeys, it leaves out the keys of maps.
+func fieldAt(t reflect.Type, pointer jsontext.Pointer, withKeys bool) (m FieldMistake) {
+	for token := range pointer.Tokens() {
+		for t.Kind() == reflect.Pointer {
+			t = t.Elem()
 		}
-		var inner json.RawMessage
-		err = d.Decode(&inner)
-		if t.Kind() != reflect.Struct {
-			field, detail = wrongType(inner, t.Elem(), at)
+		switch kind := t.Kind(); {
+		case kind == reflect.Slice && t.Elem().Kind() != reflect.Uint8: // bytes are raw JSON, whose members have names
+			t, m.Indexed = t.Elem(), m.Indexed+"["+token+"]"
 			continue
+		case kind == reflect.Map:
+			t = t.Elem()
+			if !withKeys {
+				continue
+			}
+		case kind == reflect.Struct:
+			field := fieldNamed(t, token)
+			t, m.Amount = field.Type, field.Tag.Get("web") == "amount"
 		}
-		sent, _ := key.(string)
-		name, typ := structField(t, sent, strings.EqualFold) // encoding/json ignores the case of names
-		if typ != nil {
-			field, detail = wrongType(inner, typ, append(at, name))
+		m.Field, m.Indexed = m.Field+"."+token, m.Indexed+"."+token
+	}
+	m.Field, m.Indexed = strings.TrimPrefix(m.Field, "."), strings.TrimPrefix(m.Indexed, ".")
+	return m
+}
+
+// fieldNamed returns the field of a struct that a member stands for. For an unknown member, the field takes any value.
+func fieldNamed(t reflect.Type, member string) reflect.StructField {
+	for _, f := range reflect.VisibleFields(t) {
+		if tag, _, _ := strings.Cut(f.Tag.Get("json"), ","); strings.EqualFold(cmp.Or(tag, f.Name), member) && f.IsExported() {
+			return f
 		}
 	}
-	return field, detail
+	return reflect.StructField{Type: reflect.TypeFor[any]()}
 }
 
 // QuotesHint returns advice to append to an error, if text begins with a number or a boolean in quotes and the field wants a

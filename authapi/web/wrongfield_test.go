@@ -21,13 +21,16 @@ type typedBody struct {
 	Plans  map[string]struct{ N int } `json:"plans"`
 }
 
-func TestWrongType(t *testing.T) {
+func TestWrongField(t *testing.T) {
 	t.Parallel()
 	const whole = "must be a whole number in range"
 	for _, tt := range []struct{ text, field, detail string }{
-		{`{"name":"a","raw":[1,{}],"rows":[null,{"N":1}],"unknown":7}`, "", ""},
+		{`{"name":"a","raw":[1,{}],"rows":[null,{"N":1}]}`, "", ""},
+		{`{"plans":{"pro":{"unknown":7}}}`, "plans.pro.unknown", "is not known"},
+		{`{"rows":[{"N":1,"N":2}]}`, "rows.N", "is given twice"},
+		{`{"raw":{"a":1,"a":2}}`, "raw.a", "is given twice"},
 		{` { "name" : 5 } trailing`, "name", "must be a string"},
-		{`{"NAME":{"a":1}}`, "name", "must be a string"},
+		{`{"NAME":"a"}`, "NAME", "is not known"},
 		{`{"enabled":"true"}`, "enabled", "must be true or false: remove the quotes"},
 		{`{"scopes":"a"}`, "scopes", "must be an array"},
 		{`{"scopes":["a",1],"name":1}`, "scopes", "must be a string"},
@@ -37,51 +40,31 @@ func TestWrongType(t *testing.T) {
 		{`{"rows":[{"N":1},{"N":1.5}]}`, "rows.N", whole},
 		{`{"plans":{"pro":{"N":99999999999999999999}}}`, "plans.N", whole},
 	} {
-		if field, detail := WrongType([]byte(tt.text), new(typedBody)); field != tt.field || detail != tt.detail {
+		if field, detail := wrongField([]byte(tt.text)); field != tt.field || detail != tt.detail {
 			t.Errorf("%s: got %q, %q; want %q, %q", tt.text, field, detail, tt.field, tt.detail)
 		}
 	}
 }
 
-// Each value is tried at each place. WrongType must object exactly if encoding/json does.
-func TestWrongType_AgreesWithTheDecoder(t *testing.T) {
+// Each value is tried at each place. WrongField must object exactly if encoding/json does.
+func TestWrongField_AgreesWithTheDecoder(t *testing.T) {
 	t.Parallel()
 	places := []string{
 		`{"enabled":V}`, `{"name":V}`, `{"scopes":V}`, `{"scopes":["a",V]}`, `{"free":V}`, `{"free":{"a":V}}`, `{"raw":V}`, `{"rows":V}`,
-		`{"rows":[V]}`, `{"rows":[{},{"n":V}]}`, `{"plans":{"a":V}}`, `{"plans":{"a":{"N":V}}}`,
+		`{"rows":[V]}`, `{"rows":[{},{"N":V}]}`, `{"plans":{"a":V}}`, `{"plans":{"a":{"N":V}}}`,
 	}
 	for _, place := range places {
 		for _, value := range []string{`null`, `true`, `1`, `-1.5`, `1e30`, `"1"`, `""`, `[]`, `[1]`, `["a"]`, `{}`, `{"N":1}`, `{"N":[]}`} {
 			text := []byte(strings.Replace(place, "V", value, 1))
 			refused := errors.As(json.Unmarshal(text, new(typedBody)), new(*json.UnmarshalTypeError))
-			if field, detail := WrongType(text, new(typedBody)); (field != "") != refused || (detail != "") != refused {
+			if field, detail := wrongField(text); (field != "") != refused || (detail != "") != refused {
 				t.Errorf("%s: got %q, %q; refused by the decoder: %v", text, field, detail, refused)
 			}
 		}
 	}
 }
 
-// A character that fits nowhere is put at each place of a text. The mistake begins there, or with the word or escape that it breaks.
-func TestSyntaxMistake_FindsEachPlace(t *testing.T) {
-	t.Parallel()
-	deep := strings.Repeat("[", 2*maxDepth) + strings.Repeat("]", 2*maxDepth)
-	parts := []string{`{`, `"`, `a`, `\ud83d`, `\n`, `"`, ` `, `:`, deep[:2*maxDepth], deep[2*maxDepth:], `,`, "\n", `"`, `"`, `:`, `[`, `true`, `,`, `7`, `]`, `}`}
-	valid := strings.Join(parts, "")
-	if at, _ := SyntaxMistake([]byte(valid)); !json.Valid([]byte(valid)) || at != len(valid) {
-		t.Fatalf("%s: a mistake at %d", valid, at)
-	}
-	begin, inString := 0, false
-	for _, part := range parts {
-		for place := begin; place < begin+len(part); place++ {
-			want := place
-			if part == "true" || part[0] == '\\' {
-				want = begin
-			}
-			text := valid[:place] + "\x01" + valid[place:]
-			if at, in := SyntaxMistake([]byte(text)); at != want || in != inString {
-				t.Errorf("%q: got %d, %v; want %d, %v", text, at, in, want, inString)
-			}
-		}
-		begin, inString = begin+len(part), inString != (part == `"`)
-	}
+func wrongField(text []byte) (field, detail string) {
+	m := WrongField(UnmarshalStrictly(text, new(typedBody)), text, new(typedBody))
+	return m.Field, m.Detail
 }

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	jsonv2 "github.com/go-json-experiment/json"
+
 	"sluice/authapi/web"
 	"sluice/raftfsm/base/textfile"
 )
@@ -27,8 +29,7 @@ func Problem(head []byte) string {
 		return "it is compressed, and " + wanted + ": gunzip it"
 	}
 	plain, err := textfile.Unmark(head)
-	var wrong *textfile.Error
-	if errors.As(err, &wrong) && wrong.Line == 0 {
+	if wrong, ok := errors.AsType[*textfile.Error](err); ok && wrong.Line == 1 { // as in UTF-16, whose lines are all unreadable
 		return wrong.Problem
 	}
 	if plain = bytes.TrimSpace(plain); len(plain) == 0 || err != nil {
@@ -116,55 +117,23 @@ func DecodeLine(text []byte, v any) string {
 	if odd, bad := web.ReadJSON(text); bad == nil {
 		text = web.PlainNumbers(text, odd)
 	}
-	decoder := json.NewDecoder(bytes.NewReader(text))
-	decoder.DisallowUnknownFields()
-	err = decoder.Decode(v)
+	err = web.UnmarshalStrictly(text, v, web.Lenient)
+	at, mistake := web.SyntaxMistake(err)
+	character, _ := utf8.DecodeRune(text[at:])
+	wrong := web.WrongField(err, text, v)
 	switch {
+	case err == nil:
+		return ""
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return "the object does not end on this line"
-	case errors.As(err, new(*json.SyntaxError)):
-		return syntaxProblem(text)
-	case errors.As(err, new(*json.UnmarshalTypeError)):
-		field, detail := web.WrongType(text, v)
-		if strings.HasSuffix(field, "_at") {
-			detail = timeWanted
-		}
-		return field + ": " + detail
-	case err != nil:
-		return strings.TrimPrefix(err.Error(), "json: ")
+	case mistake != "" && textfile.Lookalike(character) != "":
+		return fmt.Sprintf("U+%04X is %s", character, textfile.Lookalike(character))
+	case mistake != "":
+		return fmt.Sprintf("the line is not valid JSON at column %d: %s", at+1, mistake)
+	case errors.Is(err, jsonv2.ErrUnknownName):
+		return fmt.Sprintf("unknown field %q", wrong.Field)
+	case strings.HasSuffix(strings.ToLower(wrong.Field), "_at"):
+		return wrong.Field + ": " + timeWanted
 	}
-	switch rest := bytes.TrimSpace(text[decoder.InputOffset():]); {
-	case len(rest) == 0:
-		return ""
-	case rest[0] == ',':
-		return "there is a comma after the object: remove it"
-	case rest[0] == '{':
-		return "there are two objects: each needs a separate line"
-	}
-	return "there is something after the object"
-}
-
-// syntaxProblem returns why the text of an object is not valid JSON.
-func syntaxProblem(text []byte) string {
-	at, inString := web.SyntaxMistake(text)
-	r, _ := utf8.DecodeRune(text[at:])
-	if name := textfile.Lookalike(r); name != "" {
-		return fmt.Sprintf("U+%04X is %s", r, name)
-	}
-	before := bytes.TrimSpace(text[:at])
-	switch {
-	case r == '\'':
-		return "JSON requires double quotes instead of single quotes"
-	case (r == '}' || r == ']') && bytes.HasSuffix(before, []byte(",")):
-		return "there is a comma after the last field: remove it"
-	case r < ' ':
-		return fmt.Sprintf("there is a control character (U+%04X) in a string", r)
-	case inString:
-		return `a backslash in a string needs another one before it`
-	case bytes.HasSuffix(before, []byte(":")):
-		return "want a string in double quotes, a number, true, false or null after a colon"
-	case bytes.HasSuffix(before, []byte(",")), bytes.HasSuffix(before, []byte("{")):
-		return "the name of a field needs double quotes"
-	}
-	return fmt.Sprintf("the line is not valid JSON from column %d on: is a comma or a quote missing before that column?", at+1)
+	return wrong.Field + ": " + wrong.Detail
 }

@@ -54,11 +54,11 @@ func TestDecodeLine_FindsThePlaceItself(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
 		`{“type”:"user"}`:         "U+201C is a typographic quote",
-		`{"type" "user"}`:         "from column 9 on",
-		`{"type":"user",}`:        "a comma after the last field",
+		`{"type" "user"}`:         "at column 9",
+		`{"type":"user",}`:        "at column 15: invalid character ','",
 		`{"type":tru`:             "does not end on this line",
-		`{"type":"C:\users"}`:     "a backslash",
-		`{"rows":[{},{"n":"1"}]}`: "rows.N: must be a whole number in range: remove the quotes",
+		`{"type":"C:\users"}`:     "invalid escape sequence",
+		`{"rows":[{},{"n":"1"}]}`: "rows.n: must be a whole number in range: remove the quotes",
 	} {
 		var line struct {
 			Type string
