@@ -50,7 +50,8 @@ func (k *Keys) startSubject(ctx context.Context, nodes, most int) (*subject, err
 	if k.Credential != tokens {
 		return s, nil
 	}
-	s.loop.Request = local.Get(apiclient.CredentialCheck, "Authorization", func(dst []byte, i int) []byte {
+	// An account without a plan passes only a check that names one of scopes.self_service.
+	s.loop.Request = local.Get(apiclient.CredentialCheck+"&scope=events:read", "Authorization", func(dst []byte, i int) []byte {
 		return append(append(dst, "Bearer "...), s.tokens[i]...)
 	})
 	s.users = make([]account, min(tokenUsers, most))
