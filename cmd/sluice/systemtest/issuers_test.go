@@ -152,7 +152,7 @@ routes = [{ path = "/events", upstream = %q, rules = [{ methods = ["POST"], scop
 			fmt.Sprintf("\nintrospection = { url = %q, client_id = %q, client_secret_file = %q }", in.URL, in.ClientID, in.ClientSecretFile),
 	}
 	for i, more := range entries {
-		settings += fmt.Sprintf("[[auth.issuers]]\nissuer = %q\naudience = %q\nheaders = { X-Mail = 'email' }\n%s\n", i.Name, issuertest.Audience, more)
+		settings += fmt.Sprintf("[[auth.issuers]]\nissuer = %q\naudience = %q\nroutes = ['*']\nheaders = { X-Mail = 'email' }\n%s\n", i.Name, issuertest.Audience, more)
 	}
 	c.command(settings, 0, "auth.issuers", "settings", "apply", "--yes", "--prune", "-")
 	for i := range entries {

@@ -250,7 +250,7 @@ func (s *scaleRun) underLoad(maker harness.Account, patience time.Duration, work
 	}
 	for w := range 2 {
 		client(&reads, func(i int) (harness.Request, int) {
-			return harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Key: movedKey((i*7919 + w*104729) % s.n)}, http.StatusOK
+			return harness.Request{Path: "/api/v1/auth/verify?scope=triggers:read", Key: movedKey((i*7919 + w*104729) % s.n)}, http.StatusOK
 		})
 		client(&writes, func(i int) (harness.Request, int) {
 			return harness.Request{Method: "POST", Path: "/api/v1/api-keys", Token: maker.Token, Address: maker.Address,

@@ -98,7 +98,7 @@ redirect_uris = ["https://app.example.com/in"]
 		t.Errorf("diff:\n%s", out)
 	}
 	holds(time.Now(), described("/api/v1/events", byKey), http.StatusOK, "100")
-	if out := c.Operate(t, 1, "settings", "apply", good, "--yes"); !strings.Contains(out, "version 1 is in force\n") {
+	if out := c.Operate(t, 1, "settings", "apply", good, "--yes", "--prune"); !strings.Contains(out, "version 1 is in force\n") {
 		t.Errorf("apply:\n%s", out)
 	}
 	applied := time.Now()
