@@ -75,10 +75,10 @@ func build(cfg Config) (*Server, error) {
 
 // buildEdge makes what every request goes through.
 func (s *Server) buildEdge() (err error) {
-	cfg, listener := &s.cfg, s.cfg.listener()
+	cfg := &s.cfg
 	s.Warnings = warning.New(cfg.Clock, cfg.Logger)
 	s.Acceptor = conn.New(conn.Config{
-		Clock: cfg.Clock, Logger: cfg.Logger, Warnings: s.Warnings, HTTP: listener,
+		Clock: cfg.Clock, Logger: cfg.Logger, Warnings: s.Warnings, HTTP: cfg.HTTP,
 		Refused: func(addr netip.Addr) { s.Edge.NoteTooManyConnections(addr) },
 	})
 	s.Shadows = policy.NewShadows(cfg.Limits, cfg.Logger)
@@ -86,18 +86,18 @@ func (s *Server) buildEdge() (err error) {
 	s.Incidents = replica.NewIncidents(s.cluster, cfg.State, cfg.Clock, cfg.Logger)
 	s.Credentials, err = credential.New(credential.Config{
 		State: cfg.State, Limits: cfg.Limits, Sealer: cfg.Sealer, IssuerDir: cfg.IssuerDir, IssuerPeers: cfg.IssuerPeers, Logger: cfg.Logger,
-		Warnings: s.Warnings, Auth: cfg.Auth, HTTP: listener,
+		Warnings: s.Warnings, Auth: cfg.Auth, HTTP: cfg.HTTP,
 	})
 	if err != nil {
 		return err
 	}
-	s.Browsers = browser.New(s.Credentials, cfg.Auth, listener)
+	s.Browsers = browser.New(s.Credentials, cfg.Auth, cfg.HTTP)
 	s.Edge, err = edge.New(edge.Config{
 		State: cfg.State, Cluster: s.cluster, Incidents: s.Incidents, Limits: cfg.Limits, Shadows: s.Shadows,
 		Credentials: s.Credentials, Acceptor: s.Acceptor, Browsers: s.Browsers, Clock: cfg.Clock, Logger: cfg.Logger,
 		Tracer: cfg.Tracer, Started: cfg.Started, Unavailable: cfg.Unavailable, SettingsOutdated: cfg.SettingsOutdated,
 		Console: cfg.Console, HandlerTimeout: handlerTimeout,
-		Meter: cfg.Usage.Meter, Warnings: s.Warnings, Auth: cfg.Auth, HTTP: listener,
+		Meter: cfg.Usage.Meter, Warnings: s.Warnings, Auth: cfg.Auth, HTTP: cfg.HTTP,
 	})
 	return err
 }
@@ -117,13 +117,13 @@ func (s *Server) buildMail() (err error) {
 
 // buildHandlers makes the components that answer requests and commands.
 func (s *Server) buildHandlers() {
-	cfg, listener := &s.cfg, s.cfg.listener()
+	cfg := &s.cfg
 	s.Passwords = password.New(password.Config{
 		Argon2: cfg.Auth.Argon2, Floor: cfg.PasswordFloor, Worker: cfg.HashWorker, State: cfg.State, Logger: cfg.Logger,
 	})
 	s.Gateway = gateway.New(gateway.Config{
 		Edge: s.Edge, Browsers: s.Browsers, Clock: cfg.Clock, Logger: cfg.Logger, State: cfg.State, Tracer: cfg.Tracer,
-		Warnings: s.Warnings, HTTP: listener, Memory: memory.Available(), Dial: cfg.Dial,
+		Warnings: s.Warnings, HTTP: cfg.HTTP, Memory: memory.Available(), Dial: cfg.Dial,
 	})
 	s.idempotency = idempotency.New(cfg.State, cfg.Sealer, s.Credentials)
 	s.Checks = ratelimit.New(ratelimit.Config{
@@ -134,7 +134,7 @@ func (s *Server) buildHandlers() {
 	keyUsage := func(ids ...string) ([]state.KeyUsage, error) { return s.Usage.OfKeys(ids) } // s.usage needs s.organizations
 	s.organizations = organization.New(organization.Config{
 		State: cfg.State, Cluster: s.cluster, Credentials: s.Credentials, Settings: s.Edge, Idempotency: s.idempotency,
-		Exports: s.Exports, Mail: s.mailing, Limits: cfg.Limits, KeyUsage: keyUsage, Clock: cfg.Clock, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: listener,
+		Exports: s.Exports, Mail: s.mailing, Limits: cfg.Limits, KeyUsage: keyUsage, Clock: cfg.Clock, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: cfg.HTTP,
 		MayRegister: func() error { return s.Accounts.MayRegister() }, // s.accounts is made later
 	})
 	askQuotas := func(ctx context.Context, buckets []policy.SubjectBucket) []*policy.Exact {
@@ -143,7 +143,7 @@ func (s *Server) buildHandlers() {
 	s.Usage = usage.New(usage.Config{
 		Settings: cfg.Usage, State: cfg.State, Cluster: s.cluster, Leader: cfg.Cluster.Leader, Limits: cfg.Limits,
 		InForce: s.Edge, Organizations: s.organizations, Clock: cfg.Clock, ClockConfirmed: cfg.ClockConfirmed,
-		AskQuotas: askQuotas, Logger: cfg.Logger, HTTP: listener,
+		AskQuotas: askQuotas, Logger: cfg.Logger, HTTP: cfg.HTTP,
 	})
 	s.owners = &owner.Service{
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Settings: s.Edge, Organizations: s.organizations, Usage: s.Usage,
@@ -157,12 +157,12 @@ func (s *Server) buildHandlers() {
 	s.owners.Balances = s.prepaid
 	s.Accounts = account.New(account.Config{
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Credentials: s.Credentials, Passwords: s.Passwords,
-		Sealer: cfg.Sealer, Idempotency: s.idempotency, Organizations: s.organizations, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: listener,
+		Sealer: cfg.Sealer, Idempotency: s.idempotency, Organizations: s.organizations, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: cfg.HTTP,
 		HandlerTimeout: handlerTimeout, Mail: s.mailing,
 	})
 	s.providers = oauth.New(oauth.Config{
 		State: cfg.State, Cluster: s.cluster, Credentials: s.Credentials, Browsers: s.Browsers, Accounts: s.Accounts,
-		Clock: cfg.Clock, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: listener,
+		Clock: cfg.Clock, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: cfg.HTTP,
 	})
 	s.Operator = operator.New(operator.Config{
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Settings: s.Edge, Sealer: cfg.Sealer,

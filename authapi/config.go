@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net/netip"
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
@@ -21,8 +20,6 @@ import (
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/replica"
-	"sluice/authapi/web"
-	"sluice/authapi/web/identity"
 )
 
 // Config is everything a Server needs. It is taken by value and frozen.
@@ -56,24 +53,8 @@ type Config struct {
 	// ClockConfirmed reports whether Clock is known to be right. Until then nothing is removed because of its age. nil: always.
 	ClockConfirmed func() bool
 
-	// PublicURL is the base URL that clients see, without a trailing slash. It is the issuer of tokens. If it is empty, the
-	// issuer is "sluice".
-	PublicURL string
-	// TrustedProxies may describe the client in X-Forwarded-*. Empty: no proxy is trusted.
-	TrustedProxies []netip.Prefix
-	// Forwarded takes the client's address from Forwarded (RFC 7239). X-Forwarded-For is then ignored.
-	Forwarded bool
-	// NAT64 are prefixes of IPv6 addresses that hold a client's IPv4 address (RFC 6052), besides 64:ff9b::/96. They have 32,
-	// 40, 48, 56, 64 or 96 bits.
-	NAT64 []netip.Prefix
-	// ProxyProtocol requires a PROXY header, version 1 or 2, on every connection from a trusted proxy. Other peers must not
-	// send one.
-	ProxyProtocol bool
-	// PassesTCP is as in [apiconfig.HTTP].
-	PassesTCP bool
+	apiconfig.HTTP
 
-	// Identity names the headers that tell applications who asks.
-	Identity identity.Headers
 	// Issuers are the other issuers whose tokens are accepted.
 	Issuers []issuer.Settings
 	// IssuerDir is where their keys are kept across restarts. It is created when needed. "": nowhere.
@@ -91,19 +72,10 @@ type Config struct {
 	// Mail says how mail to users is sent. Zero: none is sent.
 	Mail apiconfig.Mail
 
-	CORS   web.CORSConfig
-	Auth   AuthConfig
+	Auth   apiconfig.Auth
 	OAuth  oauth.Settings
 	Limit  policy.LimitConfig
 	Routes []route.Route
-	// RoutesDefaultAllow lets a described request that matches no route through (routes_default = "allow").
-	RoutesDefaultAllow bool
-	// NoPreflights makes a CORS preflight meet its route's rules like any other request (cors.forward_preflights = false).
-	// Route.ForwardPreflights overrides it.
-	NoPreflights bool
-	// APIHosts are the only hosts that the API is served on, in lower case; empty for all. Health checks and forward-auth
-	// checks are served on every host.
-	APIHosts []string
 	// ScopeResources are the resources that scopes may name, besides Sluice's own.
 	ScopeResources []string
 	// Barriers keep out the requests that the findings in these settings would let in.
@@ -114,49 +86,14 @@ type Config struct {
 
 	// TLS is the TLS configuration of Serve; nil for plain HTTP. Its NextProtos may name "h2" and "http/1.1", or be empty.
 	TLS *tls.Config
-
-	ReadTimeout, WriteTimeout, IdleTimeout time.Duration
-	MaxConns, MaxConnsPerIP                int // 0: the defaults
-	// MaxHeader bounds a request's first line and headers together, in bytes; 0: DefaultMaxHeader. Each open connection has a
-	// buffer of this size.
-	MaxHeader int
 }
-
-// AuthConfig configures tokens, sessions, API keys and password hashing. [apiconfig.Auth] documents its fields.
-type AuthConfig = apiconfig.Auth
-
-// Defaults of Config's fields. Package [apiconfig] declares these and all others.
-const (
-	DefaultReadTimeout   = apiconfig.DefaultReadTimeout
-	DefaultWriteTimeout  = apiconfig.DefaultWriteTimeout
-	DefaultIdleTimeout   = apiconfig.DefaultIdleTimeout
-	DefaultMaxHeader     = apiconfig.DefaultMaxHeader
-	DefaultMaxConns      = apiconfig.DefaultMaxConns
-	DefaultMaxConnsPerIP = apiconfig.DefaultMaxConnsPerIP
-
-	DefaultTokenTTL          = apiconfig.DefaultTokenTTL
-	DefaultRefreshTTL        = apiconfig.DefaultRefreshTTL
-	DefaultRefreshReuseGrace = apiconfig.DefaultRefreshReuseGrace
-	DefaultMaxSessions       = apiconfig.DefaultMaxSessions
-)
 
 // DefaultScopeResources returns the resources that scopes may name unless the configuration says otherwise.
 func DefaultScopeResources() []string {
 	return policy.DefaultResources()
 }
 
-// listener returns the settings of the public listener as one section, with their defaults.
-func (c Config) listener() apiconfig.HTTP {
-	return apiconfig.HTTP{
-		PublicURL: c.PublicURL, APIHosts: c.APIHosts, RoutesDefaultAllow: c.RoutesDefaultAllow, DebugHeader: c.Limit.DebugHeader,
-		Identity: c.Identity, CORS: c.CORS, NoPreflights: c.NoPreflights,
-		TrustedProxies: c.TrustedProxies, Forwarded: c.Forwarded, NAT64: c.NAT64, ProxyProtocol: c.ProxyProtocol, PassesTCP: c.PassesTCP,
-		ReadTimeout: c.ReadTimeout, WriteTimeout: c.WriteTimeout, IdleTimeout: c.IdleTimeout,
-		MaxConns: c.MaxConns, MaxConnsPerIP: c.MaxConnsPerIP, MaxHeader: c.MaxHeader,
-	}.WithDefaults()
-}
-
-// withDefaults fills in the defaults and checks the dependencies and limits. The defaults of the listener come from Config.listener.
+// withDefaults fills in the defaults and checks the dependencies and limits.
 func (c Config) withDefaults() (Config, error) {
 	var problems []error
 	for _, dep := range []struct {
@@ -179,7 +116,8 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	c.Auth = c.Auth.WithDefaults()
+	c.HTTP, c.Auth = c.HTTP.WithDefaults(), c.Auth.WithDefaults()
+	c.DebugHeader = c.Limit.DebugHeader
 	set := c.Live()
 	if err := set.fill(); err != nil {
 		problems = append(problems, err)

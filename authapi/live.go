@@ -18,7 +18,7 @@ type LiveConfig struct {
 	RedirectURIs   []string // as in OAuthConfig
 	Issuers        []issuer.Settings
 	IssuerHistory  issuer.History // as in Config
-	// RegistrationClosed is as in AuthConfig. If it is nil, registration stays as it is.
+	// RegistrationClosed is as in apiconfig.Auth. If it is nil, registration stays as it is.
 	RegistrationClosed *bool
 	// SelfServiceScopes is as in Config.
 	SelfServiceScopes *[]string

@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"sluice/authapi"
+	"sluice/authapi/apiconfig"
 	"sluice/authapi/apitest"
 	"sluice/authapi/credential"
 	"sluice/authapi/operator"
@@ -60,7 +61,7 @@ func TestIntrospect_Active(t *testing.T) {
 	}
 	wantClaims := object{
 		"active": true, "token_type": "refresh_token", "sub": viewer.ID,
-		"sid": viewer.Session, "scope": nil, "exp": float64(apitest.Epoch.Add(authapi.DefaultRefreshTTL).Unix()),
+		"sid": viewer.Session, "scope": nil, "exp": float64(apitest.Epoch.Add(apiconfig.DefaultRefreshTTL).Unix()),
 	}
 	if diff := cmp.Diff(wantClaims, gotClaims); diff != "" {
 		t.Errorf("refresh token (-want +got):\n%s", diff)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/apiconfig"
 	"sluice/authapi/apitest"
 	"sluice/raftfsm/state"
 )
@@ -166,7 +167,7 @@ func TestRefresh_EndsWithSessionAndUser(t *testing.T) {
 	e.Want(e.Refresh(q.Refresh), 401, "session_ended")
 
 	late := e.Register()
-	e.Clock.Advance(authapi.DefaultRefreshTTL + time.Second)
+	e.Clock.Advance(apiconfig.DefaultRefreshTTL + time.Second)
 	e.Want(e.Refresh(late.Refresh), 401, "session_ended")
 }
 

@@ -9,28 +9,34 @@ import (
 )
 
 // HTTP configures the public listener: its address for clients, the proxies in front of it, and its bounds.
-//
-// Callers set these as fields of authapi.Config, which documents them. They cannot be grouped there, because a struct literal
-// cannot name the fields of an embedded struct.
 type HTTP struct {
-	PublicURL          string   // the base URL that clients see; may be empty
-	APIHosts           []string // the only hosts that the API is served on; empty: all
-	RoutesDefaultAllow bool     // a described request that matches no route passes
-	NoPreflights       bool     // routes forward no preflight without a credential, unless they say so
-	DebugHeader        bool     // responses have X-RateLimit-Debug
-	Identity           identity.Headers
-	CORS               web.CORSConfig
+	// PublicURL is the base URL that clients see, without a trailing slash. It is the issuer of tokens. If it is empty, the
+	// issuer is "sluice".
+	PublicURL string
+	// APIHosts are the only hosts that the API is served on, in lower case; empty for all. Health checks and forward-auth
+	// checks are served on every host.
+	APIHosts []string
+	// RoutesDefaultAllow lets a described request that matches no route through (routes_default = "allow").
+	RoutesDefaultAllow bool
+	// NoPreflights makes a CORS preflight meet its route's rules like any other request (cors.forward_preflights = false).
+	// Route.ForwardPreflights overrides it.
+	NoPreflights bool
+	DebugHeader  bool             // responses have X-RateLimit-Debug. The server takes it from the limits
+	Identity     identity.Headers // tell applications who asks
+	CORS         web.CORSConfig
 
 	TrustedProxies []netip.Prefix // may describe their clients; empty: none
 	Forwarded      bool           // read Forwarded (RFC 7239) instead of X-Forwarded-For
-	NAT64          []netip.Prefix // of translators, in addition to 64:ff9b::/96; may be empty
+	// NAT64 are prefixes of IPv6 addresses that hold a client's IPv4 address (RFC 6052), besides 64:ff9b::/96. They have 32,
+	// 40, 48, 56, 64 or 96 bits.
+	NAT64 []netip.Prefix
 	// PassesTCP means that trusted proxies cannot see a request, so its headers count only if a PROXY header names a trusted source.
 	PassesTCP     bool
-	ProxyProtocol bool // connections of trusted proxies begin with a PROXY header
+	ProxyProtocol bool // connections of trusted proxies begin with a PROXY header, version 1 or 2. No other may
 
 	ReadTimeout, WriteTimeout, IdleTimeout time.Duration
 	MaxConns, MaxConnsPerIP                int
-	MaxHeader                              int // bytes of a request's first line and headers together
+	MaxHeader                              int // bytes of a request's first line and headers together; each connection has such a buffer
 }
 
 // Defaults of the fields of [HTTP].

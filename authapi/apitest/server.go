@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/apiconfig"
 	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/apitest/limitstest"
 	"sluice/authapi/edge"
@@ -42,7 +43,8 @@ func NewConfig(change func(*authapi.Config)) (authapi.Config, *authtest.Cluster,
 	cluster.Clock = clock
 	cfg := authapi.Config{
 		State: cluster, Cluster: cluster, Limits: limits, Sealer: authtest.NewSealer(), Clock: clock.Now, Nodes: new(alone),
-		Version: "1.2.3", NodeID: "node-a", Limit: policy.DefaultLimits(), ReadTimeout: ServerTimeout, WriteTimeout: ServerTimeout,
+		Version: "1.2.3", NodeID: "node-a", Limit: policy.DefaultLimits(),
+		HTTP: apiconfig.HTTP{ReadTimeout: ServerTimeout, WriteTimeout: ServerTimeout},
 	}
 	cfg.PasswordFloor, cfg.Dial = CheapArgon2, dial
 	cfg.Auth.Invitations = new(false) // tests add members in one call

@@ -26,6 +26,7 @@ import (
 	"golang.org/x/net/netutil"
 
 	"sluice/authapi"
+	"sluice/authapi/apiconfig"
 	"sluice/authapi/base/queue"
 	"sluice/node/admin/adminhttp"
 	"sluice/node/admin/diagnosis"
@@ -130,7 +131,7 @@ func New(c Config) *Server {
 		ReadHeaderTimeout: 5 * time.Second,
 		ReadTimeout:       5 * time.Second,
 		WriteTimeout:      adminhttp.WriteTimeout,
-		IdleTimeout:       authapi.DefaultIdleTimeout,
+		IdleTimeout:       apiconfig.DefaultIdleTimeout,
 		MaxHeaderBytes:    8 << 10,
 		ErrorLog:          logging.NewLineLogger(a.cfg.Log.With("component", "admin")),
 	}

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"sluice/authapi"
 	"sluice/authapi/apiconfig"
 	"sluice/authapi/credential"
 	"sluice/authapi/password"
@@ -176,8 +175,8 @@ func (c AuthConfig) IndexBytes() int64 {
 }
 
 // api translates the section, except for its issuers, which can change live.
-func (c AuthConfig) api() authapi.AuthConfig {
-	return authapi.AuthConfig{
+func (c AuthConfig) api() apiconfig.Auth {
+	return apiconfig.Auth{
 		TokenTTL:             c.TokenTTL.D(),
 		RefreshTTL:           c.RefreshTTL.D(),
 		RefreshReuseGrace:    c.RefreshReuseGrace.D(),

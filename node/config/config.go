@@ -34,6 +34,7 @@ import (
 	"strings"
 
 	"sluice/authapi"
+	"sluice/authapi/apiconfig"
 	"sluice/authapi/edge/conn"
 	"sluice/authapi/policy"
 	"sluice/node/base/finding"
@@ -297,21 +298,22 @@ func (c *Config) API(in *Config) (authapi.Config, error) {
 		return authapi.Config{}, err
 	}
 	api := authapi.Config{
-		PublicURL:          strings.TrimRight(c.PublicURL, "/"),
-		TrustedProxies:     proxies,
-		NAT64:              nat64,
-		Forwarded:          c.ForwardedHeader == "forwarded",
-		RoutesDefaultAllow: c.RoutesDefault == "allow",
-		NoPreflights:       !c.CORS.ForwardPreflights,
-		APIHosts:           c.servedAPIHosts(),
-
-		Identity: c.IdentityHeaders.names(),
-		CORS:     c.CORS.api(),
-		Console:  c.Console.api(),
-		Mail:     mail,
-		Usage:    c.Usage.api(),
-		Auth:     c.Auth.api(),
-		OAuth:    oauth,
+		HTTP: apiconfig.HTTP{
+			PublicURL:          strings.TrimRight(c.PublicURL, "/"),
+			TrustedProxies:     proxies,
+			NAT64:              nat64,
+			Forwarded:          c.ForwardedHeader == "forwarded",
+			RoutesDefaultAllow: c.RoutesDefault == "allow",
+			NoPreflights:       !c.CORS.ForwardPreflights,
+			APIHosts:           c.servedAPIHosts(),
+			Identity:           c.IdentityHeaders.names(),
+			CORS:               c.CORS.api(),
+		},
+		Console: c.Console.api(),
+		Mail:    mail,
+		Usage:   c.Usage.api(),
+		Auth:    c.Auth.api(),
+		OAuth:   oauth,
 
 		Limit: live.Limit, Routes: live.Routes, Issuers: live.Issuers, ScopeResources: live.ScopeResources, SelfServiceScopes: live.SelfServiceScopes,
 	}
