@@ -1,12 +1,18 @@
 package authapi
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 
 	"sluice/authapi/account/oauth"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/web/identity"
 )
 
 // LiveConfig is the part of a Config that may change while the Server runs: see Server.SetLive.
@@ -113,6 +119,58 @@ func (s *Server) SetOAuth(cfg oauth.Settings) error {
 	}
 	if s.shutDown.Load() {
 		s.providers.Close() // Shutdown may have run already
+	}
+	return nil
+}
+
+// checkClaimLimits refuses a policy that counts by a reserved header which no issuer fills.
+func checkClaimLimits(policies []policy.Policy, issuers []issuer.Settings) error {
+	var filled []string
+	for i := range issuers {
+		filled = slices.AppendSeq(filled, maps.Keys(issuers[i].Headers))
+	}
+	for i := range policies {
+		for _, d := range policies[i].By {
+			if err := route.Choice(d).CheckReserved(filled); err != nil {
+				return fmt.Errorf("policy %s: by: %w", policies[i].Name, err)
+			}
+		}
+	}
+	return nil
+}
+
+// checkIssuers returns all mistakes in the settings of other issuers, and in what rules require of them.
+func checkIssuers(list []issuer.Settings, routes []route.Route) (err error) {
+	policy.CheckRequire(routes, list, func(i, rule int, wrong error) {
+		wrong = fmt.Errorf("rules[%d].require: %w", rule, wrong)
+		err = errors.Join(err, &route.RouteError{Index: i, Name: cmp.Or(routes[i].Name, fmt.Sprint(i+1)), Err: wrong})
+	})
+	if len(list) == 0 {
+		return cmp.Or(err, checkOwnScopes(routes))
+	}
+	for _, m := range issuer.Check(list) {
+		err = errors.Join(err, m)
+	}
+	for i := range list {
+		for name := range list[i].Headers {
+			if problem := identity.NameProblem(name); problem != "" {
+				err = errors.Join(err, fmt.Errorf("issuer %d: header %q: %s", i, name, problem))
+			}
+		}
+	}
+	return err
+}
+
+// checkOwnScopes refuses rules with scopes in a form that only other issuers use.
+func checkOwnScopes(routes []route.Route) error {
+	for i, r := range routes {
+		for _, rule := range r.Rules {
+			for _, scope := range rule.Scopes {
+				if scope != "*" && strings.IndexByte(scope, ':') <= 0 {
+					return &route.RouteError{Index: i, Name: cmp.Or(r.Name, fmt.Sprint(i+1)), Err: fmt.Errorf("scope %q is not <resource>:<action>", scope)}
+				}
+			}
+		}
 	}
 	return nil
 }

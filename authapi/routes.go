@@ -1,10 +1,15 @@
 package authapi
 
 import (
+	"net/http"
 	"slices"
 
+	"sluice/authapi/check/keycheck"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
+	"sluice/authapi/operator/consequence"
+	"sluice/authapi/web"
+	"sluice/authapi/web/openapi"
 )
 
 // Routes is every route that Sluice itself answers.
@@ -39,4 +44,41 @@ func (s *Server) edgeRoutes() []edge.Endpoint {
 		{Method: "GET", Pattern: "/api/v1/health", Handle: s.handleHealth, Layer: edge.LayerAll, Query: edge.AnyQuery},
 		{Method: "GET", Pattern: "/openapi.json", Handle: openAPIHandler(), Layer: edge.LayerDocuments},
 	}...)
+}
+
+func (s *Server) keyChecks() *keycheck.Service {
+	return &keycheck.Service{
+		State: s.cfg.State, Cluster: s.cluster, Credentials: s.Credentials, Settings: s.Edge, Logger: s.cfg.Logger, Auth: s.cfg.Auth,
+		Idempotency: s.idempotency,
+	}
+}
+
+// VerifyKey calls [keycheck.Service.VerifyForOperator].
+func (s *Server) VerifyKey(req keycheck.Request) (keycheck.Answer, error) {
+	return s.keyChecks().VerifyForOperator(s.Edge.Detached(), req)
+}
+
+// openAPIHandler returns the handler of GET /openapi.json.
+func openAPIHandler() func(*edge.Call) error {
+	document := openapi.Document()
+	etag := web.ETagOf(document)
+	return func(c *edge.Call) error {
+		c.WriteTagged(document, etag, "public, max-age=300")
+		return nil
+	}
+}
+
+// withWarnings makes the changes among routes respond with the warnings that their caller may get.
+func (s *Server) withWarnings(routes []edge.Endpoint) []edge.Endpoint {
+	source := consequence.Source{State: s.cfg.State, Settings: s.Edge, Clock: s.cfg.Clock, Limits: s.cfg.Limits}
+	for i, r := range routes {
+		if r.Method == http.MethodGet || r.Layer != edge.LayerManaging {
+			continue
+		}
+		routes[i].Handle = func(c *edge.Call) error {
+			c.Watch(source.Watch(c.Principal, web.WarningWriter(c.HTTP.Response.Header.Add)))
+			return r.Handle(c)
+		}
+	}
+	return routes
 }

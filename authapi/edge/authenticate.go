@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"net/http"
+	"net/netip"
 
 	"sluice/authapi/credential"
 	"sluice/authapi/issuer"
@@ -12,6 +13,8 @@ import (
 	"sluice/authapi/replica"
 	"sluice/authapi/replica/waiting"
 	"sluice/authapi/web"
+	"sluice/limiter"
+	"sluice/raftfsm/state"
 )
 
 // authenticator finds out who sends a request, and makes that caller pay for it.
@@ -254,4 +257,163 @@ func (a *authenticator) resolve(c *Call, raw []byte, hash [32]byte, stale bool) 
 	}
 	a.credentials.Remember(cred, c.Now)
 	return cred, nil
+}
+
+// lookUpAgain catches up with the leader and repeats a look-up that has ended with credential.ErrUnknown. Another node may just have
+// made the credential. If the address has used up its limit for failures, exhausted is true, and the limit for unknown credentials
+// applies: the error may then be policy.ErrRefused. service is the caller who names the address, or nil.
+func (c *Call) lookUpAgain(exhausted bool, service *policy.Payer, lookUp func() (*credential.Entry, error)) (*credential.Entry, error) {
+	if exhausted {
+		c.decide().GatherUnknown(service)
+		if c.decision.Peek() { // nothing is spent yet, so any number of requests with a new key can arrive at once
+			return nil, policy.ErrRefused
+		}
+	}
+	if err := c.catchUp(); err != nil {
+		return nil, err
+	}
+	cred, err := lookUp()
+	if exhausted && errors.Is(err, credential.ErrUnknown) {
+		_ = c.take() // the credential is refused in any case
+	}
+	return cred, err
+}
+
+// catchUp waits until this node has all changes that were acknowledged before the request came.
+func (c *Call) catchUp() error {
+	if c.wait.CaughtUp() {
+		return nil
+	}
+	err := c.edge.cfg.Cluster.CatchUpFor(c.Settings.AddressKey(c.Client.Addr, new([16]byte)))
+	if errors.Is(err, state.ErrUnavailable) {
+		return waiting.ErrLeader
+	}
+	return err
+}
+
+// LookUpAgain is for a check whose credential is unknown. It catches up with the leader and returns the result of lookUp. If the
+// limits for failures have no room for that, the credential stays unknown. It changes nothing in c.
+func (c *Call) LookUpAgain(q *Check, lookUp func() (*credential.Entry, error)) (*credential.Entry, error) {
+	if c.Credential == nil { // an operator asks
+		if err := c.edge.cfg.Cluster.CatchUp(); err != nil {
+			return nil, err
+		}
+		return lookUp()
+	}
+	other := q.described(c)
+	defer other.release()
+	q.gatherFailure(other, c.Credential)
+	exhausted := other.decision.Peek()
+	_, _, ofService := other.decision.At(0)
+	if ofService == limiter.Refused || q.blocked(other) {
+		return nil, credential.ErrUnknown
+	}
+	cred, err := other.lookUpAgain(exhausted, &c.Credential.Payer, lookUp)
+	q.notSought = errors.Is(err, policy.ErrRefused)
+	if q.notSought {
+		return nil, credential.ErrUnknown
+	}
+	return cred, err
+}
+
+// askIssuer continues a look-up that ended with issuer.ErrMustAsk.
+func (a *authenticator) askIssuer(c *Call, raw []byte, hash [32]byte) (*credential.Entry, error) {
+	if c.ignoresForeign() {
+		return nil, errForeignHere()
+	}
+	return a.credentials.AskIssuer(c.Settings, raw, hash, policy.Asker{Addr: c.Client.Addr}, c.Now)
+}
+
+// withPlaceForTokens says where an opaque token belongs, if p refuses an unknown key that could be such a token. Otherwise it returns p.
+// The issuer is not asked, because it must never get a mistyped key.
+func (c *Call) withPlaceForTokens(p *web.Problem) *web.Problem {
+	about, store := p.Concern(), c.edge.cfg.Credentials
+	unknownKey := c.sent.asKey && about != nil && (about.Why == replica.WhyUnknown || about.Why == replica.WhyMalformed)
+	if !unknownKey || !store.Issuers().Introspects(c.sent.text) || store.MeantForSluice(c.sent.text) {
+		return p
+	}
+	cure := `this route cannot take it, because its credentials have no header for "Bearer" and a token`
+	switch places := c.to.places; {
+	case places.Bearer():
+		cure = `send it after "Bearer" in the header Authorization`
+	case len(places.Headers()) > 0:
+		cure = `send it after "Bearer" in the header ` + places.Headers()[0]
+	}
+	explained := *p
+	explained.Detail += "; if it is an opaque access token, " + cure
+	return &explained
+}
+
+// Asker returns whose allowance a question to an issuer concerns, if a service asks about its client's token. client is zero if the
+// service does not name it.
+func (c *Call) Asker(client netip.Addr) policy.Asker {
+	return policy.Asker{Addr: c.edge.cfg.Acceptor.Untranslated(client)}
+}
+
+// ignoresForeign reports whether a token of another issuer does not count as a credential of this request. The session cookie holds
+// only this cluster's tokens, and signing in and registering are limited by address.
+func (c *Call) ignoresForeign() bool {
+	return c.sent.byCookie() || c.to.needsNoCredential()
+}
+
+func errForeignHere() *web.Problem {
+	return credential.Invalid("only a token of this server is valid here")
+}
+
+// Any genuine token of a session is enough to end it. After an idle hour, a browser has only its refresh cookie. A page cannot
+// remove that cookie, so a 401 would leave the session to the next person at that browser.
+
+// sentSession returns the session that the request's access or refresh token belongs to, even if the token has expired. It
+// returns "" if this cluster did not make the token.
+func (a *authenticator) sentSession(c *Call) string {
+	if c.sent.keyOnly() {
+		return ""
+	}
+	if claims, err := a.credentials.Tokens().Verify(c.sent.text, c.Now); err == nil || errors.Is(err, credential.ErrTokenExpired) {
+		return claims.SessionID
+	}
+	if c.sent.byCookie() {
+		return a.sessionOf(c.Browser().RefreshCookie())
+	}
+	return a.sessionOf(string(c.sent.text))
+}
+
+// signsOutByCookie reports whether the request ends a session, and has a genuine refresh cookie.
+func (a *authenticator) signsOutByCookie(c *Call) bool {
+	return c.to.route != nil && c.to.route.EndsSession && a.sessionOf(c.Browser().RefreshCookie()) != ""
+}
+
+// sessionOf returns the session of a refresh token, or "" if this cluster did not make the token.
+func (a *authenticator) sessionOf(refreshToken string) string {
+	keys, err := a.credentials.Secrets()
+	if err != nil {
+		return ""
+	}
+	token, ok := keys.Parse(refreshToken)
+	if !ok {
+		return ""
+	}
+	return token.SessionID()
+}
+
+// admitSignOut charges the request like a renewal, and makes the session's user its principal. If the session has already ended,
+// the request stays anonymous.
+func (a *authenticator) admitSignOut(c *Call, sessionID string) error {
+	c.decide().GatherRenewal(sessionID)
+	if err := c.take(); err != nil {
+		return err
+	}
+	if c.sent.byCookie() {
+		if err := c.Browser().CheckCSRF(sessionID); err != nil {
+			return err
+		}
+	}
+	session, err := replica.Found(a.cluster, func() (*state.Session, error) { return c.edge.cfg.State.Session(sessionID) })
+	if err != nil || session == nil || session.EndedAt != 0 {
+		return err
+	}
+	c.Principal = &credential.Principal{
+		Method: credential.MethodJWT, UserID: session.UserID, SessionID: session.ID, OrganizationID: session.OrganizationID,
+	}
+	return nil
 }

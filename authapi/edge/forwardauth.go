@@ -2,16 +2,20 @@ package edge
 
 import (
 	"bytes"
+	"net/http"
+	"slices"
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/traffic/warning"
 	"sluice/authapi/web"
 	"sluice/authapi/web/header"
 )
 
-// This file reads how a proxy describes the request that it asks about. Start with [readForwarded] and [forwardedRequest.Need].
+// This part reads how a proxy describes the request that it asks about. Start with [readForwarded] and [forwardedRequest.Need].
 //
 // Each dialect has its own endpoint and reads only its own headers. nginx passes a client's headers on, so with one endpoint a
 // client could send whichever header takes precedence.
@@ -210,3 +214,198 @@ func isForwardAuth(target []byte) bool {
 
 // endsPath reports whether the path of a target ends where rest begins.
 func endsPath(rest []byte) bool { return len(rest) == 0 || rest[0] == '?' }
+
+// This part is about forward-auth checks that do not give Sluice a path that it can trust. No route's rule can apply to such a check.
+// So it always needs a credential. If any route exists, it must also say that it asks about nothing else.
+
+// hasPath reports whether a trusted proxy has named the path of the request that a check is about.
+func (c *Call) hasPath() bool {
+	// A balancer before the node may have replaced the proxy's header. One route's rules would then apply to all paths.
+	return len(c.described.Path) > 0 && (c.to.route.verify != dialectNginx || !namesItself(c))
+}
+
+// namesItself reports whether X-Original-URL is exactly the target of the check. Azure's Application Gateway and IIS add this header to
+// every request.
+func namesItself(c *Call) bool {
+	lines := c.Header.Values(header.XOriginalURL)
+	return len(lines) == 1 && bytes.Equal(lines[0], c.HTTP.Request.Header.RequestURI())
+}
+
+// describingHeaders are sent only in a check about a request. No dialect reads X-Original-URI, but nginx's manual suggests it.
+var describingHeaders = [...]header.Kind{
+	header.XForwardedURI, header.XForwardedMethod, header.XForwardedSite, header.XOriginalURI, header.XOriginalMethod, header.XOriginalURL,
+}
+
+// lostPath reports whether something shows that a check without a path is about a request.
+func (c *Call) lostPath(query *checkOptions) bool {
+	sent := func(kind header.Kind) bool {
+		if kind == header.XOriginalURL && namesItself(c) {
+			return false
+		}
+		return slices.ContainsFunc(c.Header.Values(kind), func(line []byte) bool { return len(line) > 0 })
+	}
+	return c.to.route.verify != dialectForwarded || query.described || slices.ContainsFunc(describingHeaders[:], sent)
+}
+
+// refusePathless returns the refusal of a check without a path that could skip a route's rules, and tells the operators. It returns nil for
+// any other check without a path.
+func (e *Edge) refusePathless(c *Call, query *checkOptions) *web.Problem {
+	if len(c.Settings.Routes()) == 0 || c.described.twice != "" || c.described.asked != nil { // the last two have their own errors
+		return nil
+	}
+	lost := c.lostPath(query)
+	if !lost && query.needsCredential {
+		return nil
+	}
+	mistake := warning.CheckWithoutURI
+	var cause web.Setting
+	switch {
+	case !c.Client.Trusted:
+		mistake, cause = warning.CheckUntrusted, web.NewSetting("trusted_proxies", e.cfg.HTTP.TrustedProxies)
+	case c.to.route.verify == dialectNginx:
+		mistake = warning.CheckWithoutURL
+	}
+	detail := mistake.Cure
+	if !lost {
+		// Any client can send such a check, also through a trusted balancer. So the status must not advise trusting its sender.
+		mistake, detail = warning.CheckWithoutURI, bareCheck
+	}
+	e.cfg.Warnings.Report(mistake, "", func() []any { return []any{"address", c.HTTP.RemoteIP().String(), "route", c.Pattern()} })
+	return route.Unclear("no_route", detail).CausedBy(cause)
+}
+
+const bareCheck = "this check names no path, so it would skip the routes' rules. A proxy must be in trusted_proxies, and send X-Forwarded-Uri, " +
+	"X-Forwarded-Method and X-Forwarded-Host. Only a program that asks about a credential, and not about a request, adds ?anonymous=deny instead"
+
+// details is a Call as [route.Details]. A policy thus counts the value that the application gets.
+type details Call
+
+// Query implements [route.Details].
+func (o *details) Query() []byte { return o.described.queryOr(&o.HTTP.Request) }
+
+// Site implements [route.Details].
+func (o *details) Site() []byte { return o.described.site }
+
+// Has implements [route.OwnHeaders].
+func (o *details) Has(name string) bool {
+	isClaim := func(claim issuer.HeaderName) bool { return web.SameName(claim.Bytes, name) }
+	return web.SameName(headerRealIP, name) || o.edge.identity.Has([]byte(name)) ||
+		slices.ContainsFunc(o.edge.cfg.Credentials.Issuers().Headers(), isClaim)
+}
+
+// Append implements [route.OwnHeaders].
+func (o *details) Append(b []byte, name string) []byte {
+	c := (*Call)(o)
+	if c.statedCost.claimedAddr && web.SameName(headerRealIP, name) { // see policy.Request.Claimed
+		b = append(append(b, c.Principal.OrganizationID...), 0)
+	}
+	c.buf.picker = headerPicker{name: name, to: b}
+	c.setIdentity(&c.buf.picker)
+	return c.buf.picker.to
+}
+
+// headerPicker appends the value of one header, in any spelling, and ignores the others.
+type headerPicker struct {
+	name string
+	to   []byte
+}
+
+// SetCanonical implements web.HeaderSetter.
+func (p *headerPicker) SetCanonical(name, value []byte) {
+	if web.SameName(name, p.name) {
+		p.to = append(p.to, value...)
+	}
+}
+
+// checkOptions is the query of a check, in which an operator can tighten the rules. The zero value tightens nothing.
+type checkOptions struct {
+	scoped          *fasthttp.Args // the query if it has a scope, otherwise nil
+	cost            int64          // 0 if the query states none
+	needsCredential bool
+	// described means that the check is about a request. A balancer can delete a check's headers, but leaves its query.
+	described bool
+	mistake   string // says what is misspelt, or is ""
+}
+
+// readOptions reads the query of a check. Every occurrence of a parameter counts, because a proxy may append the client's query.
+func readOptions(args *fasthttp.Args) (q checkOptions) {
+	for key, value := range args.All() {
+		switch string(key) {
+		case "described":
+			q.described = q.described || string(value) == "1"
+		case "scope":
+			q.scoped, q.needsCredential = args, true
+		case "anonymous":
+			q.needsCredential = q.needsCredential || string(value) == "deny"
+			if string(value) != "deny" && string(value) != "allow" {
+				q.mistake = "write anonymous=deny in the check's query, or leave that parameter out"
+			}
+		case "cost":
+			cost, _ := fasthttp.ParseUint(value) // -1 if it is not a number
+			q.cost = max(q.cost, int64(cost))
+		default:
+			for _, name := range [...]string{"scope", "anonymous"} {
+				if resembles(key, name) {
+					q.mistake = "the check's query has an unknown parameter that resembles " + name + ": write scope=NAME for each scope, or anonymous=deny"
+				}
+			}
+		}
+	}
+	return q
+}
+
+// resembles reports whether a word of key is name with one slip at most, in any case. So "required_scopes" and "Scope[]" resemble "scope".
+// A slip is one letter that is added, missing or wrong, or two that are swapped.
+func resembles(key []byte, name string) bool {
+	var room [64]byte
+	words := room[:copy(room[:], key)]
+	for i, c := range words {
+		words[i] = web.FoldName(c)
+	}
+	for len(words) > 0 {
+		var word []byte
+		word, words, _ = bytes.Cut(words, []byte{'-'})
+		rest := name
+		for len(word) > 0 && len(rest) > 0 && word[0] == rest[0] {
+			word, rest = word[1:], rest[1:]
+		}
+		for len(word) > 0 && len(rest) > 0 && word[len(word)-1] == rest[len(rest)-1] {
+			word, rest = word[:len(word)-1], rest[:len(rest)-1]
+		}
+		swapped := len(word) == 2 && len(rest) == 2 && word[0] == rest[1] && word[1] == rest[0]
+		if swapped || (len(word) <= 1 && len(rest) <= 1) {
+			return true
+		}
+	}
+	return false
+}
+
+// refuseMisspelt returns the 400 for a query that seems to ask for a condition which the check would ignore, or nil.
+func (c *Call) refuseMisspelt(q *checkOptions) *web.Problem {
+	// Caddy sends the client's query if the check's URL has none. An application may have such parameters.
+	if q.mistake == "" || (c.described.Given && bytes.Equal(c.described.Query, c.HTTP.URI().QueryString())) {
+		return nil
+	}
+	return web.NewProblem(http.StatusBadRequest, "malformed_request", q.mistake)
+}
+
+// permit returns a problem if the caller lacks a scope that the query names.
+func (q *checkOptions) permit(who caller) error {
+	if q.scoped == nil {
+		return nil
+	}
+	for key, scope := range q.scoped.All() {
+		if string(key) == "scope" && (len(scope) == 0 || !who.has(string(scope))) {
+			return who.explainMissing(string(scope), problemScope(scope))
+		}
+	}
+	return nil
+}
+
+// problemScope is web.MissingScope for a scope from a query. It names the scope only if that is safe in a header.
+func problemScope(scope []byte) *web.Problem {
+	if s := string(scope); web.ScopeToken(s) {
+		return web.MissingScope(s)
+	}
+	return web.MissingScope("*")
+}

@@ -3,6 +3,7 @@ package edge
 import (
 	"net/http"
 	"net/netip"
+	"time"
 
 	"sluice/authapi/credential"
 	"sluice/authapi/edge/conn"
@@ -11,7 +12,7 @@ import (
 	"sluice/authapi/web"
 )
 
-// This file enforces allowed_networks. Like a block, those of a route come before the credential, and a refusal spends nothing.
+// This part enforces allowed_networks. Like a block, those of a route come before the credential, and a refusal spends nothing.
 // No response shows the list.
 
 func errNetwork(detail string, allowed *route.Networks) *web.Problem {
@@ -128,4 +129,25 @@ func (c *Call) CheckNetworks(q *Check) *web.Problem {
 		return errNetwork("the route has allowed_networks, and "+q.Client.String()+" "+c.edge.statedMistake(q.Client, true), q.Need.Access.Networks)
 	}
 	return c.edge.checkStated(q.Need.Access.Networks, c.edge.cfg.Acceptor.Untranslated(q.Client))
+}
+
+// blocked reports whether an operator has blocked a client's address. An unknown address is not blocked.
+func (e *Edge) blocked(addr netip.Addr, now time.Time) bool {
+	return e.cfg.State.Blocked(addr, now.UnixMilli()) && !addr.IsUnspecified()
+}
+
+// blocked reports whether the check names a blocked client. c is the described call.
+func (q *Check) blocked(c *Call) bool {
+	return q.Client.IsValid() && c.edge.blocked(c.Client.Addr, c.Now)
+}
+
+func errBlocked() *web.Problem {
+	return web.NewProblem(http.StatusForbidden, "address_blocked", "requests from this address are blocked")
+}
+
+// refuseAddress refuses a client for its address, before its credential is read. It shows the anonymous limit, and spends nothing.
+func (c *Call) refuseAddress(p *web.Problem) error {
+	c.decide().GatherUnreadable()
+	c.decision.Peek()
+	return p
 }

@@ -15,7 +15,7 @@ import (
 // This file runs the stages of a request, in order:
 //
 //  1. [Edge.serve] finds out the client's address. It holds the request while the node starts, and refuses it while the node is
-//     unavailable (started.go).
+//     unavailable (lifecycle.go).
 //  2. [Edge.classify] finds out what the request is (classify.go). It has no side effects.
 //  3. [Edge.dispatch] admits the request or refuses it, and runs its handler. If the node cannot decide yet, or the settings change
 //     meanwhile, the request begins at the second stage again (wait.go).
@@ -23,13 +23,13 @@ import (
 //
 // [authenticator.authenticate] decides each request whose credential counts (authenticate.go). It reads the credential
 // (sentcredential.go), checks the permission (permit.go, require.go), and spends from the caller's limits (layers.go, decide.go). It serves
-// [Edge.serveAPI], the gateway (proxy.go) and the forward-auth check (verify.go, undescribed.go). Three more files have its rules for
-// cookies and CORS (browser.go), for the console (console.go), and for other issuers' tokens (foreign.go). A sign-out needs only a
-// genuine token of its session (signout.go).
+// [Edge.serveAPI], the gateway (proxy.go) and the forward-auth check (verify.go, forwardauth.go). Three more files have its rules for
+// cookies and CORS (browser.go), for the console (console.go), and for other issuers' tokens (authenticate.go). A sign-out needs only a
+// genuine token of its session (authenticate.go).
 //
 // Five more ways in do not begin at [Edge.handle]:
 //
-//   - If the client of a gateway route waits for 100 Continue, the stages run before it sends its body (expect.go). Other requests
+//   - If the client of a gateway route waits for 100 Continue, the stages run before it sends its body (body.go). Other requests
 //     get their 100 Continue unchecked, and then begin at [Edge.handle].
 //   - A check over gRPC begins at [Edge.CheckDescribed] (described.go), and goes on like a check over HTTP. The gRPC listener has
 //     authenticated the proxy.
@@ -39,7 +39,7 @@ import (
 
 // handle serves every request that could be read.
 func (e *Edge) handle(ctx *fasthttp.RequestCtx) {
-	if c := admitted(ctx); c != nil { // it has passed all checks in expect.go, and its body follows now
+	if c := admitted(ctx); c != nil { // it has passed all checks in body.go, and its body follows now
 		defer c.finish()
 		if err := c.forward(); err != nil {
 			c.fail(err)

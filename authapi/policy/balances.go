@@ -1,11 +1,16 @@
 package policy
 
 import (
+	"fmt"
+	"iter"
+	"net/http"
 	"slices"
 
 	"sluice/authapi/web"
 	"sluice/limiter"
+	"sluice/limiter/calendar"
 	"sluice/limiter/quota"
+	"sluice/raftfsm/state"
 )
 
 // Balances and slots have no window. In a Decision they follow the other enforced policies, slots first. The limiter only holds their
@@ -154,4 +159,138 @@ func (d *Decision) leastBalance() int64 {
 		}
 	}
 	return least
+}
+
+// IsLive reports whether a balance holds real credits. It does unless its policy counts only test keys.
+func (set *Settings) IsLive(name quota.BalanceName) bool {
+	for _, l := range set.policies.configured {
+		if l.Stored == name.Policy {
+			return emptyOrHas(l.environments, state.EnvLive)
+		}
+	}
+	return true
+}
+
+// OutOfReach returns why a key may neither read a balance of its organization nor state a cost for it, or "". The key's own
+// requests may still spend the balance. test and owner describe the key.
+func (set *Settings) OutOfReach(name quota.BalanceName, test bool, owner string) string {
+	switch {
+	case test && set.IsLive(name):
+		return "a test key cannot state a cost for a live balance; use a live key, or give the policy environments = [\"test\"]"
+	case owner != "" && name.By != quota.ByKey && name.Subject != owner:
+		return "a key with an owner can state a cost only for that owner's balances"
+	}
+	return ""
+}
+
+// This part words the refusals of balances and slots.
+
+// Shortfall returns the reason why a balance or slots have refused a request, or "" for any other verdict. It needs no escaping in JSON.
+func Shortfall(v *limiter.Verdict) string {
+	switch {
+	case v.Outcome != limiter.Refused:
+		return ""
+	case v.Reason == limiter.ReasonBalance && v.InDoubt > 0:
+		return "the balance is too low, and some units are in doubt because a node has failed"
+	case v.Reason == limiter.ReasonBalance:
+		return "the balance is too low or does not exist"
+	case v.Reason == limiter.ReasonHeld:
+		return "the rest of the balance is reserved for running requests, or by a node that has not responded"
+	case v.Reason == limiter.ReasonInFlight:
+		return "too many requests are running at the same time"
+	}
+	return ""
+}
+
+// RefusalCode returns the error code of a request that has got this refusal.
+func RefusalCode(v *limiter.Verdict) string {
+	if Shortfall(v) == "" {
+		return "rate_limit_exceeded"
+	}
+	return v.Reason.String()
+}
+
+// ShortfallProblem returns the answer to a request that a policy's balance or slots did not admit. That is a *web.Problem with the status 402
+// or 429, or state.ErrUnavailable if the node could not decide. needed is what the request asked for.
+func ShortfallProblem(policy string, needed int64, v *limiter.Verdict) error {
+	code, why := RefusalCode(v), Shortfall(v)
+	hitBound := v.Reason == limiter.ReasonRoom || v.Reason == limiter.ReasonQueue
+	switch {
+	case v.Outcome == limiter.Refused && hitBound:
+		why = "the account has too many limits in use, or too many requests that wait for them"
+	case why == "":
+		return state.ErrUnavailable
+	}
+	detail := fmt.Sprintf("%s (policy %s)", why, policy)
+	var p *web.Problem
+	if v.Reason == limiter.ReasonBalance { // a 402 tells the customer to pay, which is wrong if a short wait would do
+		p = web.NewProblem(http.StatusPaymentRequired, code, fmt.Sprintf("%s; the request needs %d", detail, needed))
+	} else {
+		p = web.NewProblem(http.StatusTooManyRequests, code, detail+"; retry in a moment")
+		p.RetryAfter = 1 // a guess, because nobody knows when running requests end
+		p.Violated = []string{policy}
+	}
+	p.Policy = policy
+	if v.Reason == limiter.ReasonBalance || v.Reason == limiter.ReasonHeld {
+		p.Needed = needed
+		p.Remaining = new(v.Remaining)
+		p.InDoubt = new(v.InDoubt)
+	}
+	return p
+}
+
+// OwnerCalendars yields each policy whose periods follow an owner's billing day and time zone. It yields the policy's window, and
+// the name under which records refer to the policy. That name stays the same after a rename; see [Names].
+//
+// A policy by key alone is not among them, although an owner's plan sets its limit. A limit may change while its bucket is in use.
+// But a new billing day must reschedule the stored quotas, and the index lists a quota under its owner only if it counts by owner.
+func (set *Settings) OwnerCalendars() iter.Seq2[string, calendar.Window] {
+	return func(yield func(string, calendar.Window) bool) {
+		for _, p := range set.policies.configured {
+			w, ok := p.Rule.Calendar()
+			// Limit.charge passes on the billing day only for a customer's quota. A bucket that strangers choose is never one; see Tenant.Account.
+			followsBillingDay := ok && slices.Contains(p.by, ByOwner) && !p.strangersChoose()
+			if !followsBillingDay {
+				continue
+			}
+			more := yield(p.Stored, w)
+			if !more {
+				return
+			}
+		}
+	}
+}
+
+// This part tells whether the settings still use a stored record.
+
+// AppliesOverride reports whether an override for an owner, or else for an organization, changes a policy's limit.
+func (set *Settings) AppliesOverride(policy string, ofOwner bool) bool {
+	// Requests look an override up by the policy's original name, so they never find one that is stored under a later name.
+	return set.StoredPolicy(policy) == policy && set.CheckOverride(policy, 0, ofOwner) == ""
+}
+
+// SpendsBalance reports whether a policy spends this balance.
+func (set *Settings) SpendsBalance(name quota.BalanceName) bool {
+	p := set.Configured(name.Policy)
+	return p.IsBalance() && p.Stored == name.Policy && p.BalanceBy() == name.By
+}
+
+// CountsQuota reports whether a configured policy counts in this quota.
+func (set *Settings) CountsQuota(limits Limits, id quota.ID, label *quota.Label) bool {
+	p, of := set.Configured(label.Policy.Name), label.Subject
+	if p == nil || p.byChoice || set.LacksRoute(p.Name, of.Route) {
+		return false
+	}
+	subject := subjectParts{organization: of.Organization, owner: of.Owner, key: of.Key, user: of.User, route: of.Route}
+	return p.charge(limits, &subject, 1).Quota == id
+}
+
+// LacksRoute reports whether a policy exists, but has no counter for a route with this name. It is false for an empty name.
+func (set *Settings) LacksRoute(policy, route string) bool {
+	p := set.Configured(policy)
+	if p == nil || route == "" {
+		return false
+	}
+	selected := set.Route([]byte(route)) != nil && p.hasRoute(route) && p.counterAt(route) == route
+	return !selected
 }

@@ -2,9 +2,13 @@ package policy
 
 import (
 	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
+	"slices"
+	"strings"
 
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
@@ -129,4 +133,206 @@ func FillLimits(c *LimitConfig) error {
 		}
 	}
 	return errors.Join(problems...)
+}
+
+// Names translates between the present names of plans and policies and their original names. Each method takes either name, and
+// returns an unknown name unchanged. The zero value knows of no renames.
+//
+// Records always store the original name, so a rename changes no record. Therefore it can be rolled back, and nodes agree on every
+// count while only some of them have the new name.
+type Names struct {
+	plans, policies renames
+}
+
+// renames has only the plans, or only the policies, that were renamed.
+type renames struct {
+	nameByOriginal, originalByName map[string]string
+}
+
+// PlanName returns the name under which a plan is shown.
+func (n Names) PlanName(name string) string { return cmp.Or(n.plans.nameByOriginal[name], name) }
+
+// StoredPlan returns the name under which records refer to a plan.
+func (n Names) StoredPlan(name string) string { return cmp.Or(n.plans.originalByName[name], name) }
+
+// PolicyName returns the name under which a policy is shown.
+func (n Names) PolicyName(name string) string { return cmp.Or(n.policies.nameByOriginal[name], name) }
+
+// StoredPolicy returns the name under which records refer to a policy.
+func (n Names) StoredPolicy(name string) string { return cmp.Or(n.policies.originalByName[name], name) }
+
+// NameError says why a plan or a policy cannot have its original name.
+type NameError struct {
+	Plan, Policy string // one of them is ""
+	Detail       string
+}
+
+// Error names the plan or policy, and the reason.
+func (e *NameError) Error() string {
+	return fmt.Sprintf("original name of %s: %s", cmp.Or(e.Plan, e.Policy), e.Detail)
+}
+
+// NewNames returns the names of these limits. The error is a *NameError.
+func NewNames(limits LimitConfig) (n Names, err error) {
+	plans := slices.Sorted(maps.Keys(limits.Plans))
+	for _, name := range plans {
+		original := limits.OriginalPlanNames[name]
+		originalReserved := original == PlanNone
+		wrong := n.plans.add(name, original, plans, originalReserved)
+		if wrong != "" {
+			return n, &NameError{Plan: name, Detail: wrong}
+		}
+	}
+	var policies []string
+	for _, p := range limits.Policies {
+		policies = append(policies, p.Name)
+	}
+	for _, p := range limits.Policies {
+		originalReserved := slices.Contains(builtInNames, p.OriginalName) || OfSignIn(p.OriginalName)
+		wrong := n.policies.add(p.Name, p.OriginalName, policies, originalReserved)
+		if wrong != "" {
+			return n, &NameError{Policy: p.Name, Detail: wrong}
+		}
+	}
+	return n, nil
+}
+
+// add notes that the entry name was first called original, or returns why that is not possible. If original is "" or equals name,
+// the entry was not renamed. inUse are all present names. originalReserved is true if Sluice itself uses original as a name.
+func (r *renames) add(name, original string, inUse []string, originalReserved bool) (wrong string) {
+	switch {
+	case original == "" || original == name:
+		return ""
+	case !validName(original):
+		return fmt.Sprintf("want up to 63 lower-case letters, digits, dashes and underscores, not %.80q", original)
+	case originalReserved:
+		return fmt.Sprintf("%q is reserved: give the name that this entry had first", original)
+	case slices.Contains(inUse, original):
+		return fmt.Sprintf("another entry has the name %q: remove that entry, or choose another name for it", original)
+	case r.nameByOriginal[original] != "":
+		return fmt.Sprintf("%s has the original name %q too: only one entry can keep it", r.nameByOriginal[original], original)
+	}
+	if r.nameByOriginal == nil {
+		r.nameByOriginal = map[string]string{}
+		r.originalByName = map[string]string{}
+	}
+	r.nameByOriginal[original] = name
+	r.originalByName[name] = original
+	return ""
+}
+
+// validName reports whether a plan or a policy can have this name.
+func validName(name string) bool {
+	return name != "" && len(name) <= 63 && strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789_-") == ""
+}
+
+// grouper builds the policies' groups. A policy selects callers and routes independently. So its routes are looked up once, and all
+// kinds of callers that have the same policies share their sets.
+type grouper struct {
+	policies []*Limit
+	routes   []*route.CompiledRoute
+	covered  [][]*route.CompiledRoute // by policy
+	built    map[string]builtGroup    // by the policies that count a caller
+}
+
+type builtGroup struct {
+	policyGroup
+	tooMany *TooManyPoliciesError
+}
+
+func newGrouper(policies []*Limit, routes []*route.CompiledRoute) *grouper {
+	g := &grouper{policies: policies, routes: routes, covered: make([][]*route.CompiledRoute, len(policies)), built: map[string]builtGroup{}}
+	for i, p := range policies {
+		for _, r := range routes {
+			if p.hasRoute(r.Name) {
+				g.covered[i] = append(g.covered[i], r)
+			}
+		}
+	}
+	return g
+}
+
+// group builds each route's set from the policies that count selects. count must treat all routes of a policy alike. The error is
+// about the first route that has too many.
+func (g *grouper) group(count func(*Limit, *route.CompiledRoute) bool) (*policyGroup, *TooManyPoliciesError) {
+	const withoutRoute, atRoutes = 1, 2
+	counts := make([]byte, len(g.policies))
+	for i, p := range g.policies {
+		if count(p, nil) {
+			counts[i] |= withoutRoute
+		}
+		if len(g.covered[i]) > 0 && count(p, g.covered[i][0]) {
+			counts[i] |= atRoutes
+		}
+	}
+	built, known := g.built[string(counts)]
+	if !known {
+		selected := make([][]*Limit, len(g.routes)+1) // by slot
+		for i, p := range g.policies {
+			if counts[i]&withoutRoute != 0 {
+				selected[0] = append(selected[0], p)
+			}
+			if counts[i]&atRoutes != 0 {
+				for _, r := range g.covered[i] {
+					selected[r.Slot()] = append(selected[r.Slot()], p)
+				}
+			}
+		}
+		built = g.build(selected)
+		g.built[string(counts)] = built
+	}
+	if built.tooMany != nil {
+		return &built.policyGroup, new(*built.tooMany)
+	}
+	return &built.policyGroup, nil
+}
+
+// build makes the sets of these policies, by slot. Routes with the same policies share a set.
+func (g *grouper) build(selected [][]*Limit) (built builtGroup) {
+	sets := map[string]*policySet{}
+	var id []byte
+	for slot, policies := range selected {
+		id = id[:0]
+		for _, p := range policies {
+			id = binary.AppendUvarint(id, uint64(p.index))
+		}
+		set := sets[string(id)]
+		if set == nil {
+			set = newPolicySet(policies)
+			sets[string(id)] = set
+			if built.tooMany == nil && mostAtOnce(policies) >= MaxCharges { // the layer's policy counts too
+				built.tooMany = g.tooMany(slot, policies)
+			}
+		}
+		built.routes = append(built.routes, set)
+	}
+	built.managing = built.routes[0].managing()
+	return built
+}
+
+func (g *grouper) tooMany(slot int, policies []*Limit) *TooManyPoliciesError {
+	err := new(TooManyPoliciesError)
+	if slot > 0 {
+		err.Route = g.routes[slot-1].Name
+	}
+	for _, p := range policies {
+		err.Policies = append(err.Policies, p.Name)
+	}
+	return err
+}
+
+func newPolicySet(policies []*Limit) *policySet {
+	set := new(policySet)
+	for _, p := range policies {
+		if p.Shadow {
+			set.shadow = append(set.shadow, p)
+			continue
+		}
+		set.enforced = append(set.enforced, p)
+		if p.readsChoice() {
+			set.byChoice = append(set.byChoice, p)
+		}
+	}
+	slices.SortStableFunc(set.enforced, func(a, b *Limit) int { return chargeOrder(a.Rule) - chargeOrder(b.Rule) })
+	return set
 }

@@ -47,7 +47,7 @@ func perHour(limit int64) limiter.Rule {
 
 // guardRules has the guards of passwords first. They all count by address, so an attacker cannot lock an owner out from
 // elsewhere. The guard of second factors counts all addresses together, because a code has only six digits.
-// The last four limit mail: see mail.go.
+// The last four limit mail: see selflimits.go.
 var guardRules = [...]guard{
 	{policy: "sign_in_minute", rule: perMinute(10), byAccount: true, byAddress: true},
 	{policy: "sign_in_hour", rule: perHour(60), byAccount: true, byAddress: true},

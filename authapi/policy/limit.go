@@ -74,7 +74,7 @@ type Policy struct {
 	Rule   limiter.Rule
 	By     []Dimension // at least one; together they are the bucket's subject
 	Layers []string    // "anonymous", "api_key", "user"; empty for all
-	Routes []string    // with their children; empty for all requests, except for most calls that manage (managing.go)
+	Routes []string    // with their children; empty for all requests, except for most calls that manage (selflimits.go)
 	Plans  []string    // names of plans, or PlanNone; empty for all
 	// OriginalName is the first name of a renamed policy, or ""; see [Names].
 	OriginalName string

@@ -2,10 +2,13 @@ package policy
 
 import (
 	"cmp"
+	"encoding/binary"
 	"slices"
+	"strconv"
 	"time"
 
 	"sluice/limiter"
+	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
 
@@ -169,4 +172,161 @@ func (set *Settings) userPolicy(plans PlanState, userID, own string) (*Limit, *p
 		}
 	}
 	return best, group, nil
+}
+
+// MemberPayer returns the limits of a user who chose to act for org. Only that organization's plan and quotas count.
+func (set *Settings) MemberPayer(userID string, org *state.Organization) Payer {
+	p := Payer{user: userID, organization: org.ID, policy: set.policies.user, group: set.policies.users[""]}
+	name := set.PlanName(org.Plan)
+	plan := set.policies.userPlans[name]
+	if plan != nil {
+		p.policy = plan
+		p.group = set.policies.users[name]
+	}
+	p.terms.organizationPlan = p.group.plan
+	set.joinOrganization(&p, org)
+	return p
+}
+
+// ForeignPayer returns the limits of a subject of another issuer. Its plan is the most generous of plans that is configured.
+// A subject without an organization counts as an organization by itself.
+//
+// The names contain the issuer and a control character. So they differ from all ids of this cluster and from the names of other issuers.
+func (set *Settings) ForeignPayer(issuer, subject, organization string, plans []string) (p Payer) {
+	p.user = issuer + quota.ForeignUser + subject
+	p.organization = p.user
+	if organization != "" {
+		p.organization = issuer + quota.ForeignOrganization + organization
+	}
+	p.policy = set.policies.user
+	plan := ""
+	for _, name := range plans {
+		name = set.PlanName(name)
+		limit := set.policies.userPlans[name]
+		if limit == nil {
+			continue
+		}
+		// The first plan replaces the layer's limit even if it is lower.
+		if plan == "" || moreGenerous(limit.Rule, p.policy.Rule) {
+			p.policy = limit
+			plan = name
+		}
+	}
+	p.group = set.policies.users[plan]
+	p.terms.organizationPlan = plan
+	return p
+}
+
+// Organization returns the name under which policies count the payer's organization. It contains no zero byte.
+func (p *Payer) Organization() string { return p.organization }
+
+// childNames are what headers call the lower limits of keys that also spend from their maker's, down the chain of makers.
+var childNames = func() (names [state.MaxKeyChain]string) {
+	for i := range names {
+		names[i] = policyAPIKey + ".child"
+		if i > 0 {
+			names[i] += strconv.Itoa(i + 1)
+		}
+	}
+	return names
+}()
+
+// child returns the limit of p.narrower[i]. It is valid until the next call with the same i.
+func (l *keyLimits) child(set *Settings, p *Payer, i int) *Limit {
+	if l.narrower == nil {
+		l.narrower = new([state.MaxKeyChain]packedLimit)
+	}
+	rule, _ := set.ownRule(p.narrower[i])
+	limit := l.narrower[i].set(childNames[i], p.policy.index, rule)
+	limit.Space = policyAPIKey // the name depends on the key's place in the chain, and its bucket must not
+	return limit
+}
+
+// All customers share the limiter's memory, and the one that holds most is refused first. The limiter knows a customer by a number,
+// which is the same on all nodes. A credential gets its numbers when it is looked up, so that a request computes no further hash.
+
+// TenantOf returns the number by which the limiter knows a [state.Organization.Tenant]. The hash is keyed, so a user
+// cannot choose an id that has another customer's number. The result is 0 only if the limiter has not started.
+func TenantOf(limits Limits, customer string) limiter.Tenant {
+	id := limits.Bucket("tenant", limiter.Rule{}, []byte(customer))
+	if id == (limiter.BucketID{}) {
+		return 0
+	}
+	return limiter.Tenant(max(binary.LittleEndian.Uint32(id[4:]), 1)) // the first byte depends only on the policy
+}
+
+// WithCustomer returns the payer of a token with its tenants set. The parameter customer is the customer for whom the payer's
+// organization counts.
+func (p Payer) WithCustomer(limits Limits, customer string) Payer {
+	p.organizationTenant = TenantOf(limits, customer)
+	p.userTenant = p.organizationTenant
+	if p.user != customer {
+		p.userTenant = TenantOf(limits, p.user)
+	}
+	return p
+}
+
+// OrganizationTenant returns the Tenant of subjects that the payer's organization chooses, such as the keys of its checks.
+func (p *Payer) OrganizationTenant() Tenant {
+	return Tenant{ID: p.organization, Customer: p.organizationTenant}
+}
+
+// tenant returns the Tenant of the payer's own limit, and of its makers' limits.
+//
+// A user's own limit has no Customer, because each user has only one such bucket. So if a thief fills the room with a stolen key,
+// the owner can still sign in and revoke the key.
+func (p *Payer) tenant() Tenant {
+	if p.key == "" {
+		return Tenant{ID: p.user, Account: true}
+	}
+	return Tenant{ID: p.organization, Account: true, Customer: p.organizationTenant}
+}
+
+// tenant returns the Tenant of a subject under a configured policy. It uses only what is part of the subject, or follows from it:
+// a key never changes its organization, but a user can act for several.
+func (p *Limit) tenant(s *subjectParts) Tenant {
+	var t Tenant
+	if p.byChoice {
+		return t // or one key with made-up values could fill the room that its customer's other keys need
+	}
+	first := p.by[0] // they are in the order of dimensions
+	// The subject of a claimed address includes the organization; see Limit.charge.
+	claimedAddress := s.claimed && p.ofNoAccount() && !p.common()
+	switch {
+	case first == ByOrganization, first == ByOwner, first == ByKey, claimedAddress:
+		t.ID = s.organization
+		t.Customer = s.organizationTenant
+	case first == ByUser:
+		t.ID = s.user
+		t.Customer = s.userTenant
+	}
+	t.Account = t.ID != "" && !slices.Contains(p.by, ByAddress) // strangers can choose their address
+	return t
+}
+
+// OrganizationState is the part of the replicated state that has the organizations.
+type OrganizationState interface {
+	// Organization returns the organization with this id, or nil.
+	Organization(id string) (*state.Organization, error)
+}
+
+// ReadTenant is [Payer.OrganizationTenant] without a credential. An organization that the state does not have counts for itself.
+func ReadTenant(limits Limits, from OrganizationState, organization string) (Tenant, error) {
+	org, err := from.Organization(organization)
+	if org == nil {
+		org = &state.Organization{ID: organization}
+	}
+	return Tenant{ID: organization, Customer: TenantOf(limits, org.Tenant())}, err
+}
+
+// Customer identifies whose credential it is, so that making more keys, tokens or organizations does not make more customers. A
+// seller's customers share its account. Their name is the owner, or for a key without one the key that pays.
+func (p *Payer) Customer() (account uint32, name string) {
+	switch {
+	case p.key == "":
+		return uint32(p.userTenant), ""
+	case p.seller:
+		return uint32(p.organizationTenant), cmp.Or(p.owner, p.key)
+	}
+	return uint32(p.organizationTenant), ""
 }

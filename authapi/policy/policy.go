@@ -21,8 +21,8 @@
 //
 // A route can be free of the layer's policy (basic.go), and a policy can count by values that the caller chooses (chosen.go).
 //
-// Requests that manage keys, sessions and accounts spend from no quota (managing.go). Neither do requests for which the customer
-// gets nothing (spending.go). An owner's plan and overrides change a policy's limit, and never its bucket (terms.go).
+// Requests that manage keys, sessions and accounts spend from no quota (selflimits.go). Neither do requests for which the customer
+// gets nothing (basic.go). An owner's plan and overrides change a policy's limit, and never its bucket (terms.go).
 //
 // Shadow policies are charged after the enforced ones have admitted the request. Each is charged alone, to show what it would
 // add. They never make a request wait ([Shadows]).

@@ -3,14 +3,19 @@ package config
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"time"
+
+	"filippo.io/age"
 
 	"sluice/node/base/tomlfile"
 	"sluice/node/cluster/consensus"
 	"sluice/node/cluster/gossip"
 	"sluice/node/cluster/peer"
 	"sluice/node/secret"
+	"sluice/raftfsm/backupfile"
 )
 
 // These sections are declared, with their defaults, by the packages that use them.
@@ -102,4 +107,75 @@ func (v *validator) peerFiles() {
 	if err != nil {
 		v.fail("peer.tls_cert", "%v", err)
 	}
+}
+
+// MembershipConfig says who votes, and when the leader removes a member by itself.
+type MembershipConfig struct {
+	Voter             bool              `toml:"voter"`               // false: a node that joins listens and limits, without a vote
+	MinVoters         int               `toml:"min_voters"`          // only an operator with --force can go below it
+	StabilizationTime tomlfile.Duration `toml:"stabilization_time"`  // for how long a node that joined answers before it votes
+	DeadServerCleanup tomlfile.Duration `toml:"dead_server_cleanup"` // after how long a dead member is removed; 0: never
+}
+
+var defaultMembership = MembershipConfig{
+	Voter: true, MinVoters: 3, StabilizationTime: tomlfile.Duration(10 * time.Second),
+	// This is longer than a weekend, so that a machine that comes back on Monday is still a member.
+	DeadServerCleanup: tomlfile.Duration(72 * time.Hour),
+}
+
+// MaxVoters bounds the voters of the Raft configuration, which rides in every one of its entries and snapshots.
+const MaxVoters = 7
+
+// MaxServers bounds the members of a cluster, with or without a vote.
+const MaxServers = 27
+
+func (v *validator) membership() {
+	m := v.c.Membership
+	if !m.Voter && len(v.c.Join) == 0 {
+		v.fail("membership.voter", "applies only to nodes that join, and join is empty: initial members vote")
+	}
+	v.count("membership.min_voters", int64(m.MinVoters), 1, MaxVoters)
+	v.between("membership.stabilization_time", m.StabilizationTime, 0, tomlfile.Duration(time.Hour))
+	v.between("membership.dead_server_cleanup", m.DeadServerCleanup, 0, 366*day)
+	if m.DeadServerCleanup != 0 && m.DeadServerCleanup < v.c.Limits.DeadAfter {
+		v.fail("membership.dead_server_cleanup", "%s is shorter than %s, which is %s; \"0s\" turns it off", m.DeadServerCleanup, v.also("limits.dead_after"), v.c.Limits.DeadAfter)
+	}
+}
+
+// BackupConfig sets the schedule and the encryption keys of this node's backups.
+type BackupConfig struct {
+	Dir      string            `toml:"dir"` // "": no scheduled backups
+	Interval tomlfile.Duration `toml:"interval"`
+	Keep     int               `toml:"keep"`     // how many of this node's backups stay in Dir
+	KeyFile  string            `toml:"key_file"` // age keys; "": not encrypted
+}
+
+var defaultBackup = BackupConfig{Interval: day, Keep: 7}
+
+func (v *validator) backup() {
+	b := v.c.Backup
+	v.between("backup.interval", b.Interval, tomlfile.Duration(time.Minute), 366*day)
+	v.count("backup.keep", int64(b.Keep), 1, 10_000)
+	if b.Dir != "" && within(b.Dir, v.c.DataDir) {
+		v.fail("backup.dir", "is inside %s: the backups would be lost together with the data", v.also("data_dir"))
+	}
+	if _, err := b.Recipients(); err != nil {
+		v.fail("backup.key_file", "%v", err)
+	}
+}
+
+// within reports whether path is dir or below it.
+func within(path, dir string) bool {
+	rel, err := filepath.Rel(dir, path)
+	return err == nil && rel != ".." && !strings.HasPrefix(rel, ".."+string(filepath.Separator))
+}
+
+// Recipients returns the public keys for encrypting backups, or nil if encryption is off. It reads the key file on each call, so
+// the file can be replaced while the node runs.
+func (c BackupConfig) Recipients() ([]age.Recipient, error) {
+	if c.KeyFile == "" {
+		return nil, nil
+	}
+	key, err := backupfile.ReadKeyFile(c.KeyFile)
+	return key.Recipients, err
 }

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"slices"
@@ -10,7 +11,9 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apiconfig"
 	"sluice/authapi/web"
+	"sluice/authapi/web/identity"
 	"sluice/node/base/finding"
+	"sluice/node/base/logging"
 	"sluice/node/base/netname"
 	"sluice/node/base/tomlfile"
 	"sluice/node/config/routes"
@@ -143,4 +146,106 @@ func (c *Config) servedAPIHosts() []string {
 		return append(hosts, own)
 	}
 	return hosts
+}
+
+// IdentityHeadersConfig names the identity headers of the forward-auth check and of gateway routes. Fields that are set override
+// the preset.
+type IdentityHeadersConfig struct {
+	Preset       string `toml:"preset"` // "x-auth" (default), "x-auth-request" or "remote"
+	Method       string `toml:"method"`
+	User         string `toml:"user"`
+	Organization string `toml:"organization"`
+	Key          string `toml:"key"`
+	Scopes       string `toml:"scopes"`
+	Issuer       string `toml:"issuer"`
+	Owner        string `toml:"owner"`
+	Metadata     string `toml:"metadata"`
+	Environment  string `toml:"environment"`
+	Plan         string `toml:"plan"`
+	Username     string `toml:"username"` // "": not sent
+	Email        string `toml:"email"`    // "": not sent
+	Role         string `toml:"role"`     // "": not sent
+}
+
+var defaultIdentityHeaders = IdentityHeadersConfig{Preset: "x-auth"}
+
+// names returns the header names in effect. The preset must be valid.
+func (c IdentityHeadersConfig) names() identity.Headers {
+	h, _ := identity.Preset(c.Preset)
+	h.Method, h.User = cmp.Or(c.Method, h.Method), cmp.Or(c.User, h.User)
+	h.Organization, h.Key, h.Scopes = cmp.Or(c.Organization, h.Organization), cmp.Or(c.Key, h.Key), cmp.Or(c.Scopes, h.Scopes)
+	h.Issuer, h.Username, h.Email, h.Role = cmp.Or(c.Issuer, h.Issuer), c.Username, c.Email, c.Role
+	// Files from before these four headers may use their default names for something else.
+	unlessTaken := func(name string) string {
+		for _, other := range []string{h.Method, h.User, h.Organization, h.Key, h.Scopes, h.Issuer, h.Username, h.Email, c.Owner, c.Metadata} {
+			if strings.EqualFold(name, other) {
+				return ""
+			}
+		}
+		return name
+	}
+	h.Owner, h.Metadata = cmp.Or(c.Owner, unlessTaken(h.Owner)), cmp.Or(c.Metadata, unlessTaken(h.Metadata))
+	h.Environment, h.Plan = cmp.Or(c.Environment, unlessTaken(h.Environment)), cmp.Or(c.Plan, unlessTaken(h.Plan))
+	return h
+}
+
+// identityHeaders checks the names in effect, because a configured name may collide with one from the preset.
+func (v *validator) identityHeaders() {
+	c := v.c.IdentityHeaders
+	v.oneOf("identity_headers.preset", c.Preset, "x-auth", "x-auth-request", "remote")
+	if _, ok := identity.Preset(c.Preset); !ok {
+		return
+	}
+	h := c.names()
+	seen := make(map[string]string)
+	for _, name := range []struct{ key, value string }{
+		{"method", h.Method}, {"user", h.User}, {"organization", h.Organization}, {"key", h.Key}, {"scopes", h.Scopes}, {"username", h.Username}, {"email", h.Email},
+		{"issuer", h.Issuer}, {"owner", h.Owner}, {"metadata", h.Metadata}, {"environment", h.Environment}, {"plan", h.Plan}, {"role", h.Role},
+	} {
+		if name.value == "" {
+			continue // only those without a default can be
+		}
+		key, lower := "identity_headers."+name.key, strings.ToLower(name.value)
+		if problem := identity.NameProblem(name.value); problem != "" {
+			v.fail(key, "%s, not %s", problem, logging.Quote(name.value))
+		} else if first, twice := seen[lower]; twice {
+			v.fail(key, "%s is the name of %s as well", name.value, v.also(first))
+		}
+		seen[lower] = key
+	}
+}
+
+// ConsoleConfig says where users get the console. Operators always get it on their own listener.
+type ConsoleConfig struct {
+	Public bool   `toml:"public"`
+	Host   string `toml:"host"`
+}
+
+var defaultConsole = ConsoleConfig{Public: true}
+
+func (c ConsoleConfig) api() authapi.ConsoleConfig {
+	return authapi.ConsoleConfig{Off: !c.Public, Host: c.Host}
+}
+
+func (v *validator) console() {
+	host := v.c.Console.Host
+	if host == "" {
+		return
+	}
+	if !netname.IsHost(host) {
+		v.fail("console.host", "want a host name in lower case without a port, not %s%s", logging.Quote(host), netname.Spelling(host))
+	}
+	for i, r := range v.c.Routes {
+		if r.Host == host {
+			v.fail(fmt.Sprintf("routes[%d].host", i), "is also %s: the console needs a host name of its own", v.also("console.host"))
+		}
+	}
+}
+
+// consoleFindings says where the routes turn the console off.
+func (c *Config) consoleFindings() []Finding {
+	if c.Cluster == "dev" {
+		return nil // the upstream of `sluice dev` serves no pages, which its configuration does not say
+	}
+	return routes.ConsoleFindings(c.Routes, c.APIHosts, c.Console.api())
 }

@@ -9,9 +9,11 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/apiconfig"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/limiter"
+	"sluice/limiter/calendar"
 	"sluice/node/base/logging"
 	"sluice/node/base/netname"
 	"sluice/node/base/tomlfile"
@@ -337,4 +339,82 @@ func (c *Config) Rates() map[string]limiter.Rule {
 		}
 	}
 	return rules
+}
+
+func (r RuleConfig) calendar() (calendar.Window, *calendar.Error) {
+	return calendar.New(r.Window.String(), r.TimeZone, r.AnchorDay)
+}
+
+// windowName tells windows apart as buckets do.
+func (r RuleConfig) windowName() string {
+	if w, err := r.calendar(); err == nil {
+		return w.String()
+	}
+	return r.Window.String()
+}
+
+// seconds returns the length by which to compare windows.
+func (r RuleConfig) seconds() float64 {
+	if w, err := r.calendar(); err == nil {
+		return float64(w.Seconds())
+	}
+	return r.Window.D().Seconds()
+}
+
+// fillRule gives the rule at key the defaults that depend on its other settings.
+func (c *Config) fillRule(key string, r *RuleConfig) {
+	if _, named := c.origins.Exactly(key + ".algorithm"); r.Window.IsPeriod() && !named {
+		r.Algorithm = "fixed_window"
+	}
+	r.fillBurst()
+}
+
+func (v *validator) calendar(key string, r RuleConfig) {
+	switch _, err := r.calendar(); {
+	case err != nil && err.Field == "window":
+		v.fail(key+".window", "%s if time_zone or anchor_day is set, not %s", err.Problem, r.Window)
+	case err != nil:
+		v.fail(key+"."+err.Field, "%s", err.Problem)
+	case r.Algorithm != "fixed_window":
+		v.fail(key+".algorithm", `want "fixed_window" for a calendar window, not %s`, logging.Quote(r.Algorithm))
+	}
+}
+
+// Advice implements tomlfile.Adviser.
+func (RuleConfig) Advice(key string) string {
+	if key == "window_seconds" {
+		return `write the window with its unit, as in window = "60s"`
+	}
+	return ""
+}
+
+const (
+	defaultMaxAllowances = 2_000_000
+	defaultMaxBuckets    = 1 << 22
+)
+
+// These sizes are bytes of heap.
+const (
+	// baseMemory is what a busy node needs for its database, its log and its connections.
+	baseMemory  = 128 << 20
+	quotaBytes  = 2000
+	bucketBytes = 64
+)
+
+// FitMemory lowers the bounds of quotas, buckets and cached credentials, so that together they fit into a process with limit
+// bytes. It changes only the settings that have their default values, and reports whether it has lowered any.
+func (c *Config) FitMemory(limit int64) (lowered bool) {
+	fifth := max(limit-baseMemory, limit/2, 20<<20) / 5
+	fit := func(value, usual, most int64) int64 {
+		if value != usual || value <= most {
+			return value
+		}
+		lowered = true
+		return most
+	}
+	l := &c.Limits
+	l.MaxAllowances = int(fit(int64(l.MaxAllowances), defaultMaxAllowances, 2*fifth/quotaBytes))
+	l.MaxBuckets = int(fit(int64(l.MaxBuckets), defaultMaxBuckets, 2*fifth/bucketBytes))
+	c.Auth.CredentialCacheBytes = fit(c.Auth.CredentialCacheBytes, apiconfig.DefaultCredentialCacheBytes, fifth)
+	return lowered
 }

@@ -3,6 +3,7 @@ package config
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -13,6 +14,7 @@ import (
 	"sluice/node/base/finding"
 	"sluice/node/base/tomlfile"
 	"sluice/node/config/routes"
+	"sluice/raftfsm/base/textfile"
 )
 
 // PriceConfig is one row of a policy's prices. What it leaves out comes from the policy.
@@ -195,4 +197,142 @@ func (c *Config) usageValues() (list []tomlfile.Value) {
 		}
 	}
 	return list
+}
+
+// This part words the refusals of prices. People copy prices in dollars, and the nearest valid value would be a millionth of the
+// price. So these refusals name the unit, and suggest no value.
+
+// priceKey matches the key of a price, and captures its name.
+var priceKey = regexp.MustCompile(`^(?:limits\.policies\[\d+\](?:\.prices\[\d+\])?|routes\[\d+\]\.rules\[\d+\])\.(\w+)`)
+
+// priceUnit returns how to write the price with this key, or "" if the key is not that of a price.
+func priceUnit(key string) string {
+	if match := priceKey.FindStringSubmatch(key); match != nil {
+		return unitOfName(match[1])
+	}
+	return ""
+}
+
+// unitOfName is priceUnit for a key without its tables.
+func unitOfName(name string) string {
+	switch name {
+	case "token_prices":
+		return price.TokensUnit
+	case "cost_per_million":
+		return price.FieldsUnit
+	case "cost", "cost_default", "cost_per_event", "hold", "hold_per_kib":
+		return price.CostUnit
+	}
+	return ""
+}
+
+// newSetter returns a setter for c that knows the units of prices.
+func (c *Config) newSetter(kept bool) *tomlfile.Setter {
+	s := tomlfile.NewSetter(c, c.origins, kept)
+	s.Unit = priceUnit
+	return s
+}
+
+var (
+	// lastValue matches a text that ends within a value. It captures the key's name, and the beginning of the value or of a list's element.
+	lastValue = regexp.MustCompile(`(\w+)"?[ \t]*=[ \t]*(?:\[(?:[^\]=]*,)?(?:\s|#.*\n)*)?([^=\n]*)$`)
+	// soundValue matches the beginning of a table, or a whole number that the end of its line, its list or its table or a next key follows.
+	soundValue = regexp.MustCompile(`^(\{|[-+]?(0|[1-9][0-9_]*)[ \t]*(,\s*[^\s0-9]|,?\s*$|[#\r\n}\]]|\w+[ \t]*=))`)
+	tokenPrice = regexp.MustCompile(`^(input|output|cache\w*)$`)
+)
+
+// parse is [tomlfile.Parse], but it explains a price that is not valid TOML, such as $3 or 3,000,000.
+func parse(source string, data []byte) (document map[string]any, text []byte, problem *tomlfile.Problem) {
+	document, text, problem = tomlfile.Parse(source, data)
+	if problem == nil || problem.Line == 0 {
+		return document, text, problem
+	}
+	text, err := textfile.Decode(data)
+	if err != nil {
+		return nil, nil, problem
+	}
+	at := min(tomlfile.LineStart(text, problem.Line)+problem.Column-1, len(text))
+	match := lastValue.FindSubmatchIndex(text[:at])
+	if match == nil {
+		return nil, nil, problem
+	}
+	unit := unitOfName(tokenPrice.ReplaceAllString(string(text[match[2]:match[3]]), "token_prices"))
+	switch {
+	case unit == "":
+	case strings.HasPrefix(problem.Message, "U+"), strings.Contains(problem.Message, "too large"): // these may look like whole numbers
+		problem.Message += ": " + unit
+	case !soundValue.Match(text[match[4]:]):
+		problem.Message = "want a whole number: " + unit
+	}
+	return nil, nil, problem
+}
+
+// Advice implements tomlfile.Adviser.
+func (TokenPrices) Advice(key string) string {
+	switch key {
+	case "cache_read", "cache_hit", "cache_input", "cached":
+		return "did you mean cached_input?"
+	}
+	return ""
+}
+
+// This part has token_prices.
+
+// TokenPrices has the prices of a million tokens. A price that is not written is nil. Copies of a Config share it, so it must not change.
+type TokenPrices struct {
+	Input       *int64 `toml:"input"`
+	CachedInput *int64 `toml:"cached_input"` // nil: Input
+	CacheWrite  *int64 `toml:"cache_write"`  // nil: Input
+	Output      *int64 `toml:"output"`
+}
+
+// sheet translates t, which may be nil.
+func (t *TokenPrices) sheet() *price.Sheet {
+	if t == nil {
+		return nil
+	}
+	missing := new(int64) // the validator reports it
+	input := cmp.Or(t.Input, missing)
+	return &price.Sheet{Input: *input, CachedInput: *cmp.Or(t.CachedInput, input), CacheWrite: *cmp.Or(t.CacheWrite, input), Output: *cmp.Or(t.Output, missing)}
+}
+
+// hasSheet reports whether the policy or one of its rows has token_prices.
+func (p *PolicyConfig) hasSheet() bool {
+	return p.TokenPrices != nil || slices.ContainsFunc(p.Prices, func(row PriceConfig) bool { return row.TokenPrices != nil })
+}
+
+// tokenPrices checks that each token_prices of a policy has the required prices.
+func (v *validator) tokenPrices(key string, p *PolicyConfig) {
+	check := func(table string, t *TokenPrices) {
+		if t != nil && t.Input == nil {
+			v.fail(table+".token_prices.input", "is missing: write the price of a million tokens of input")
+		}
+		if t != nil && t.Output == nil {
+			v.fail(table+".token_prices.output", "is missing: write the price of a million tokens of output, or 0 for embeddings")
+		}
+	}
+	check(key, p.TokenPrices)
+	for i, row := range p.Prices {
+		check(fmt.Sprintf("%s.prices[%d]", key, i), row.TokenPrices)
+	}
+}
+
+// modelPath matches the paths of the APIs whose streams either state their tokens or are asked for them, and the paths above those.
+var modelPath = regexp.MustCompile(`(^|/(completions|messages|responses|embeddings|v\d\w*|(models|deployments)(/[^/]+)?))/?$`)
+
+// unaskedUsageFindings names the routes at which the i-th policy sells tokens, although a chat stream there may not be asked for them.
+func (c *Config) unaskedUsageFindings(i int, priced []advice.PricedRoute) (found []Finding) {
+	for _, at := range priced {
+		r, key := &c.Routes[at.Route], routes.Key(at.Route)
+		mountsWholeAPI := r.StripPrefix && !r.Exact
+		if at.HasSheet && c.origins.Omitted(key+".include_usage") && !mountsWholeAPI && !modelPath.MatchString(r.Path) {
+			found = append(found, Finding{
+				Setting: key, Refused: true,
+				Cause: fmt.Sprintf("%s (%s): %s sells its tokens, but Sluice does not know the API at %s. A chat stream that is not asked for its usage would pay cost_default.",
+					key, cmp.Or(r.Name, r.Path), c.Limits.Policies[i].Name, r.Path),
+				Cure: "Write include_usage = true in the route if it has OpenAI's chat format, and include_usage = false if not",
+			})
+		}
+	}
+	return found
 }

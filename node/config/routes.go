@@ -3,11 +3,15 @@ package config
 import (
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 
+	"sluice/authapi/account/oauth"
 	"sluice/authapi/policy"
+	"sluice/node/base/finding"
 	"sluice/node/base/logging"
 	"sluice/node/config/routes"
+	"sluice/node/config/trust"
 )
 
 // ScopesConfig lists the application's resources. Scopes may name these and Sluice's own.
@@ -62,4 +66,53 @@ func (v *validator) routes(own []routes.Entry) {
 	checker.Check()
 	v.require()
 	v.distinctNames()
+}
+
+func (v *validator) trust() *trust.Checker {
+	return &trust.Checker{
+		Secrets: v.c.Secrets, Admin: v.c.Admin, GRPC: v.c.GRPC, OAuth: v.c.OAuth, PublicURL: v.c.PublicURL, Kept: v.kept,
+		Fail: v.fail, Also: v.also, OneOf: v.oneOf, Count: v.count, Certificate: v.certificate,
+	}
+}
+
+// APIOAuth translates the enabled providers for package authapi. It reads their secret files.
+func (c *Config) APIOAuth() (oauth.Settings, error) { return c.OAuth.Load() }
+
+// KeyCeilingConfig names the keys whose own limit may be above their plan.
+type KeyCeilingConfig struct {
+	ExemptEnvironments  []string `toml:"exempt_environments"`  // "live", "test"; only in organizations without a plan
+	ExemptOrganizations []string `toml:"exempt_organizations"` // ids
+}
+
+var organizationID = regexp.MustCompile(`^org_[a-z0-9_]{1,60}$`)
+
+// organizations checks a list of organizations' ids.
+func (v *validator) organizations(key string, ids []string) {
+	for i, id := range ids {
+		if !organizationID.MatchString(id) {
+			v.fail(fmt.Sprintf("%s[%d]", key, i), "want an organization's id (org_…) from `sluice org list`, not %s", logging.Quote(id))
+		}
+	}
+}
+
+func (v *validator) registration() {
+	v.oneOf("auth.registration", v.c.Auth.Registration, "open", "closed")
+}
+
+// doorFindings returns what strangers can do by registering.
+func (c *Config) doorFindings() (found []Finding) {
+	if c.Auth.Registration != "open" {
+		return found
+	}
+	if len(c.Limits.KeyCeiling.ExemptEnvironments) > 0 {
+		found = append(found, finding.New("limits.key_ceiling.exempt_environments",
+			"limits.key_ceiling.exempt_environments lets anybody who registers create a key with any limit",
+			"use exempt_organizations if outsiders can reach the cluster (docs/operate/checklist.md#decide-who-may-come-in)"))
+	}
+	return found
+}
+
+// routeAt names a route by its position and its place.
+func routeAt(i int, entry *routes.Entry) string {
+	return fmt.Sprintf("routes[%d] (%s%s)", i, entry.Host, entry.Path)
 }

@@ -1,5 +1,10 @@
 package state
 
+import (
+	"errors"
+	"fmt"
+)
+
 // Codes of refusals. They cross the wire between nodes and become HTTP codes in authapi's one table.
 const (
 	CodeNotFound      = "not_found"
@@ -84,3 +89,43 @@ type Result struct {
 type Refusal struct{ Code string }
 
 func (r *Refusal) Error() string { return "refused: " + r.Code }
+
+// The errors of a change that got no result. The public API answers each of them with 503.
+var (
+	// ErrUnavailable means that the change did not happen: there is no leader, or a queue is full. A retry is safe.
+	ErrUnavailable = errors.New("cluster unavailable")
+	// ErrUnknown means that the change may or may not have happened. Only a retry under the same request id is safe.
+	ErrUnknown = errors.New("outcome unknown")
+	// ErrOverloaded means that a bounded queue, such as that of password hashing, is full. Nothing happened.
+	ErrOverloaded = errors.New("overloaded")
+)
+
+// Unknown returns an ErrUnknown with the text of cause. It does not wrap cause, which may be the refusal of a later attempt: a caller
+// that found that refusal would say that nothing has happened.
+func Unknown(cause error) error {
+	if errors.Is(cause, ErrUnknown) {
+		return cause
+	}
+	return fmt.Errorf("%w: %w", ErrUnknown, errors.New(cause.Error()))
+}
+
+// ErrSecretsKey means that this node's key for secrets at rest is not the one that the cluster's secrets are encrypted under.
+// Retrying does not help: the node needs the cluster's key.
+var ErrSecretsKey = errors.New("the key for secrets at rest is not the cluster's")
+
+// ClaimRequest reserves an Idempotency-Key for a request whose effect is outside the log. Claim has the Status 0. If the key is
+// taken, Result.Replay is the earlier claim or its answer. Refused with CodeIdempotencyMismatch.
+type ClaimRequest struct {
+	Claim Idempotency `cbor:"1,keyasint"`
+}
+
+// EndClaim replaces a claim by the request's answer. If Answer is the claim itself, it frees the key. Refused with CodeNotFound.
+//
+// If the claim names a hold, Answer must name it too. An answer is then stored only while the hold is open, and freeing the key
+// releases the hold. Freeing is refused with CodeConflict if the hold has an answer, because a client may have it.
+type EndClaim struct {
+	Answer Idempotency `cbor:"1,keyasint"`
+}
+
+func (ClaimRequest) CommandType() uint16 { return TypeClaimRequest }
+func (EndClaim) CommandType() uint16     { return TypeEndClaim }

@@ -7,7 +7,7 @@ import (
 
 // Usage is a table with one row for each day and credential, sorted by name. Commands and records hold runs of rows in one format:
 //
-//	name   day (2 bytes, big endian), organization, 0, owner, 0, id of the key or user, labels (usagelabels.go)
+//	name   day (2 bytes, big endian), organization, 0, owner, 0, id of the key or user, labels (command_usage.go)
 //	row    bytes shared with the previous name, length of the rest, the rest, length of the cells, the cells
 //	cell   a byte with the hour (bits 0-4) and the counts that are not zero (bits 5-7), then those counts
 //
