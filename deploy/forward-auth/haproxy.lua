@@ -75,8 +75,8 @@ end
 core.register_action("sluice", { "http-req" }, function(txn)
   local client = txn.http:req_get_headers()
   local headers = {}
-  for name in pairs(client) do -- vital
-    if not withheld[name] then -- vital
+  for name in pairs(client) do
+    if not withheld[name] then
       headers[name] = all(client, name) -- vital
     end
   end

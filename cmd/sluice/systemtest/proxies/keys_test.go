@@ -64,7 +64,7 @@ func (s *shop) gets(t *testing.T, secret string, status int) harness.Response {
 	t.Helper()
 	for _, base := range s.Cluster.URLs {
 		harness.Eventually(t, harness.ReadyWithin, fmt.Sprint("the key gets ", status), func() error {
-			res, err := harness.Send(base, harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Token: secret})
+			res, err := harness.Send(base, harness.Request{Path: "/api/v1/auth/verify?anonymous=deny", Token: secret, Address: "127.0.0.2"})
 			if err == nil && res.Status != status {
 				err = fmt.Errorf("got %v", res)
 			}

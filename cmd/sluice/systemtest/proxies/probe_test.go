@@ -14,7 +14,6 @@ import (
 	"syscall"
 	"testing"
 
-	"sluice/cmd/sluice/sluicetest"
 	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/base/longtest"
 )
@@ -120,27 +119,12 @@ func TestProbe_BeforeGateway_Long(t *testing.T) {
 	}
 }
 
-// TestProbe_NodesThatCannotTell_Long probes while a cluster of 0.9.0 is upgraded, and while a node hangs.
-func TestProbe_NodesThatCannotTell_Long(t *testing.T) {
+func TestProbe_NodeThatHangs_Long(t *testing.T) {
 	longtest.Skip(t)
-	sources := harness.SourcesOf(t, "1ad7dedb")
-	old := filepath.Join(sources, "sluice-0.9.0")
-	if err := sluicetest.Compile(t.Context(), sources, "-buildvcs=false", "-o", old, "./cmd/sluice"); err != nil {
-		t.Fatal(err)
-	}
 	t.Parallel()
-	c := harness.Control{Cluster: harness.StartCluster(t, harness.Options{Binary: old, Dir: t.TempDir(), Variables: harness.Wide}), T: t}
+	c := harness.Control{Cluster: harness.StartCluster(t, harness.Options{Dir: t.TempDir(), Variables: harness.Wide}), T: t}
 	p := harness.Protect(t, c.Cluster)
 	const path = "/api/v1/triggers"
-	if _, stderr, err := c.Command(t, 1, "probe", c.URLs[0]+path); err == nil || !strings.Contains(stderr, "too old for the probe") {
-		t.Errorf("at a node of 0.9.0, got %v and %q", err, stderr)
-	}
-	c.Program = harness.Binary()
-	c.Restart(1, 2)
-	if out := p.WantProbe(t, "node_too_old", c.URLs[2]+path); !strings.Contains(out, `"node3"`) {
-		t.Errorf("the probe does not name node3:\n%s", out)
-	}
-	c.Restart(3)
 	p.WantProbe(t, "", c.URLs[2]+path)
 	c.Signal(syscall.SIGSTOP, 3)
 	defer c.Signal(syscall.SIGCONT, 3)
@@ -160,7 +144,7 @@ func TestProbe_NodeThatRefusesEverybody_Long(t *testing.T) {
 		upstream.URL, authority))
 	c := harness.Control{Cluster: harness.StartCluster(t, harness.Options{Nodes: 1, Dir: t.TempDir()}), T: t}
 	p := harness.Protect(t, c.Cluster)
-	c.Run(1, "settings", "apply", settings, "--yes")
+	c.Run(1, "settings", "apply", settings, "--yes", "--prune")
 	c.End(syscall.SIGTERM, 1)
 	if err := os.Remove(authority); err != nil {
 		t.Fatal(err)

@@ -63,7 +63,7 @@ func TestProxyFiles_FaultyUpstreams_Long(t *testing.T) {
 	t.Parallel()
 	app := &faultyApp{faults: authtest.UpstreamFaults(), runs: map[string]int{}}
 	c := harness.StartCluster(t, harness.Options{Variables: append([]string{app.routes(harness.Serve(t, app).URL)}, harness.Wide...)})
-	owner := harness.Register(t, c.URLs[0])
+	owner := c.RegisterSeller(t, 1)
 	other := owner.NewKey(t, c.URLs[0], 0, "events:read")
 	names := map[string]string{} // of the trials, by the key's id
 	var running sync.WaitGroup

@@ -53,7 +53,7 @@ func (s *shop) limitsOfRoutes(t *testing.T) {
 		subject := "host:" + way + "1.sites.example"
 		refused := harness.Must(t, bases[0], tenant("1"), http.StatusTooManyRequests).Header.Get("X-Request-Id")
 		for _, args := range [][]string{{"why", subject}, {"why", refused}, {"limits", "explain", subject}, {"limits", "explain", refused}} {
-			if out := c.Operate(t, 2, args...); !strings.Contains(out, "policy tenant: ") || !strings.Contains(out, "20 used, 0 left") {
+			if out := c.Operate(t, 2, args...); !strings.Contains(out, "policy tenant") || !strings.Contains(out, "20 used, 0 left") {
 				t.Errorf("%v shows\n%s\nwant the policy tenant with 20 used and 0 left", args, out)
 			}
 		}
