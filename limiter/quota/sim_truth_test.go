@@ -48,7 +48,7 @@ type event struct {
 	estimate, heldIn int64
 	runs             bool
 	// outlived means that the cost became known after the estimate's window had ended. It may be owed then, like an overage.
-	outlived, dropped bool
+	outlived bool
 }
 
 // The kinds of events.

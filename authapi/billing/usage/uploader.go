@@ -16,9 +16,6 @@ const (
 	askedEntries = meter.SmallBatch
 	askedPause   = 100 * time.Millisecond
 
-	// recordLatest bounds the delay of counts while readers of keys see only the state.
-	recordLatest = 40 * time.Second
-
 	// syncEvery and roundTimeout add up to less than the minute that a power cut may take.
 	syncEvery    = 20 * time.Second
 	roundTimeout = 30 * time.Second

@@ -118,13 +118,9 @@ func ofResealing(read func(*peer.Sealing) int) func(*scrape, *samples) {
 
 // queues lists this node's queues with their bounds. docs/operate/sizing.md describes what happens when each is full.
 func (s *scrape) queues() []queue.Count {
-	var list []queue.Count
-	for _, q := range []queue.Count{
+	return append([]queue.Count{
 		s.proposals.Own, s.proposals.Forwarded, s.network.Calls, s.backups.Readers, s.Admin.Imports(), s.proposals.Barriers, s.gossip.Inbox,
-	} {
-		list = append(list, queue.Count(q))
-	}
-	return append(list, s.API.Queues()...)
+	}, s.API.Queues()...)
 }
 
 func ofQueues(read func(queue.Count) float64) func(*scrape, *samples) {
