@@ -106,11 +106,20 @@ func (d *Decision) Standing(now int64) (s Standing) {
 }
 
 // RetryMillis returns the wait of a refusal in milliseconds, at a time in Unix milliseconds. seconds is that wait, rounded up.
+// Only a limit that is used up has an exact wait. If its units are elsewhere, an early retry would only load a weakened cluster.
 func RetryMillis(v *limiter.Verdict, seconds, now int64) int64 {
+	const awaitLoan = 10
 	if v.ResetAtMillis == 0 || seconds == 0 {
 		return 1000 * seconds
 	}
-	return min(max(v.ResetAtMillis-now, 1000*(seconds-1)+1), 1000*seconds)
+	wait := min(max(v.ResetAtMillis-now, 1000*(seconds-1)+1), 1000*seconds)
+	switch v.Reason {
+	case limiter.ReasonUsedUp, limiter.ReasonDebt:
+		return wait
+	case limiter.ReasonWait, limiter.ReasonQueue:
+		return max(wait, awaitLoan)
+	}
+	return 1000 * seconds
 }
 
 // RetryMillis returns the result of [Decision.RetryAfter] in milliseconds.
