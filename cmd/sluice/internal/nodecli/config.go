@@ -56,7 +56,7 @@ func (c *configCheckCommand) Run(ctx context.Context, env shell.Env) error {
 	}
 	r.previewUpgrade(ctx, env, path)
 	if refusal != nil {
-		return fmt.Errorf("no cluster is founded with these findings, and a member refuses the requests that they would let in:\n%w", refusal)
+		return fmt.Errorf("a running node refuses the requests that these findings would let in, and a new cluster does not start with them:\n%w", refusal)
 	}
 	r.showEffects(ctx, env)
 	return nil
