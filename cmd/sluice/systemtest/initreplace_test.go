@@ -169,12 +169,8 @@ func TestInit_ReplaceAndRebuild_Long(t *testing.T) {
 
 	for node, signal := range map[int]syscall.Signal{4: syscall.SIGTERM, 5: syscall.SIGKILL} {
 		f.rebuild(node, signal)
-		if signal == syscall.SIGTERM { // a stand-in lends the old node's shares until its removal
-			f.wantPass("after a stop and a rebuild", f.newKey(6), hourlyLimit)
-		} else {
-			f.wantPass("after a kill and a rebuild", f.newKey(6), half)
-			waitStatus(t, f.Cluster, 6, "`sluice limits restore --remove-dead --yes`")
-		}
+		f.wantPass(fmt.Sprintf("after node%d was %v and rebuilt", node, signal), f.newKey(6), half)
+		waitStatus(t, f.Cluster, 6, "`sluice limits restore --remove-dead --yes`")
 		if out := f.Operate(t, 6, "limits", "restore", "--remove-dead", "--yes"); !strings.Contains(out, "The lost shares are restored") {
 			t.Errorf("the restore prints %q, want restored shares", out)
 		}

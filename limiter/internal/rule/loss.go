@@ -196,7 +196,7 @@ func (s *State) Shortfalls(rl Rule, ms int64, silent func(node string) bool) (li
 				f.Reason = ReasonLost
 				f.Jumped = droppedUntil > ms
 				f.UntilMillis = min(lostUntil, cmp.Or(untilMillis, lostUntil))
-			} else if s.outOfReach(f.Holder, &rl, silent) {
+			} else if s.outOfReach(node, f.Holder, &rl, silent) {
 				f.Reason = ReasonSilent
 				f.UntilMillis = untilMillis
 			} else {

@@ -41,11 +41,12 @@ func (s *State) Revoked(node string, incarnation uint64) bool {
 	return superseded || ended || s.leaveOf(node) != nil
 }
 
-// outOfReach reports whether a node's shares of a rule are out of reach. It allows for a stand-in. The function silent reports
+// outOfReach reports whether a node's shares of a rule, which holder has now, are out of reach. It allows for a stand-in. The function silent reports
 // whether a node does not answer.
-func (s *State) outOfReach(node string, rl *Rule, silent func(node string) bool) bool {
-	if in := s.StandInFor(node); in.Holder != "" {
-		return !in.Moves(SpanOf(rl.Window), rl.Algorithm) || silent(in.Holder)
+func (s *State) outOfReach(node, holder string, rl *Rule, silent func(node string) bool) bool {
+	if in := s.StandInFor(holder); in.Holder != "" {
+		inherited := node != holder // a stand-in gets no handoffs, so it cannot know what is left of such a share
+		return inherited || !in.Moves(SpanOf(rl.Window), rl.Algorithm) || silent(in.Holder)
 	}
-	return silent(node)
+	return silent(holder)
 }
