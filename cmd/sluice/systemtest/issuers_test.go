@@ -37,6 +37,9 @@ type issuersCluster struct {
 func (c *issuersCluster) ask(n *node.Node, way, token string) (int, http.Header) {
 	c.t.Helper()
 	sent := map[string]string{"authorization": "Bearer " + token, "x-mail": "spoofed", "x_mail": "spoofed", "x-auth-issuer": "spoofed", "content-type": "application/json"}
+	if strings.Contains(way, "/verify") {
+		delete(sent, "x_mail") // a check refuses this spelling, because a proxy would pass it on
+	}
 	if way == "gRPC" {
 		return c.askGRPC(n, sent)
 	}

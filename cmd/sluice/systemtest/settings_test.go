@@ -88,6 +88,7 @@ rules = [{ methods = ["GET"], anonymous = true, scopes = ["invoices:read"] }]
 
 [scopes]
 resources = ["invoices", "events"]
+self_service = ["invoices:*", "events:*"]
 
 [oauth]
 redirect_uris = ["https://app.example.com/in"]
@@ -113,7 +114,7 @@ redirect_uris = ["https://app.example.com/in"]
 	// Wrong settings: every mistake with its line, and nothing changes.
 	bad := file("bad.toml", strings.Replace(first, "limit = 7", "limit = -7", 1)+"\n[http]\nlisten = \":1\"\n")
 	code, text := refusedCommand(t, c, 2, "settings", "apply", bad, "--yes")
-	if code != 2 || !strings.Contains(text, bad+":3:1: limits.anonymous.limit: ") || !strings.Contains(text, bad+":21:2: http: does not change live") {
+	if code != 2 || !strings.Contains(text, bad+":3:1: limits.anonymous.limit: ") || !strings.Contains(text, bad+":22:2: http: does not change live") {
 		t.Errorf("code %d: %s", code, text)
 	}
 	if code, text := refusedCommand(t, c, 2, "settings", "apply", good); code != 2 || !strings.Contains(text, "--yes") {

@@ -72,7 +72,7 @@ func (s *shop) gets(t *testing.T, secret string, status int) harness.Response {
 		})
 	}
 	header := map[string]string{"X-Test-Id": "shop", "X-Auth-Owner": "spoofed", "X-Auth-Metadata": "spoofed"}
-	return harness.Must(t, s.site, harness.Request{Path: "/app", Token: secret, Header: header}, status)
+	return harness.Must(t, s.site, harness.Request{Path: "/app", Token: secret, Header: header, Address: "127.0.0.2"}, status)
 }
 
 func (s *shop) fieldsAndCalls(t *testing.T) {

@@ -3,6 +3,7 @@ package proxies
 import (
 	"fmt"
 	"net/http"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -13,8 +14,8 @@ import (
 // routeLimits has a route with a higher limit than the basic one, and a limit for each tenant's subdomain. It takes the application's address.
 const routeLimits = `
 routes = [
-  { name = "app", path = "/", upstream = "http://%[1]s", rules = [{ methods = ["*"] }] },
-  { name = "tiles", path = "/tiles", upstream = "http://%[1]s", basic_limit = false, rules = [{ methods = ["*"] }] },
+  { name = "app", host = "127.0.0.1", path = "/", upstream = "http://%[1]s", rules = [{ methods = ["*"] }] },
+  { name = "tiles", host = "127.0.0.1", path = "/tiles", upstream = "http://%[1]s", basic_limit = false, rules = [{ methods = ["*"] }] },
   { name = "sites", host = "*.sites.example", path = "/", upstream = "http://%[1]s", rules = [{ methods = ["*"] }] },
 ]
 limits.api_key = { limit = 100, window = "1m" }
@@ -39,10 +40,16 @@ func (s *shop) limitsOfRoutes(t *testing.T) {
 			return err
 		})
 	}
-	for way, bases := range map[string][]string{"gateway": c.URLs, "nginx": {s.site}} {
-		key := keys[way][0]
-		wantExactly(t, bases, harness.Request{Path: "/other", Key: key}, 100)
-		wantExactly(t, bases, harness.Request{Path: "/tiles/7", Key: key}, 1000)
+	site := func(name string) []string {
+		config := s.AuthConfig("nginx.conf")
+		config.Beside = []string{filepath.Join("forward-auth", "nginx-location.conf")}
+		config.Replace = append(config.Replace, "set $sluice_site *;", "set $sluice_site "+name+";")
+		return []string{s.Started(t, "nginx", harness.RunProxy(t, config, harness.NginxCommand(harness.NeedProgram(t, "nginx"))))}
+	}
+	for way, at := range map[string][2][]string{"gateway": {c.URLs, c.URLs}, "nginx": {site("127.0.0.1"), site("*.sites.example")}} {
+		key, bases := keys[way][0], at[1]
+		wantExactly(t, at[0], harness.Request{Path: "/other", Key: key}, 100)
+		wantExactly(t, at[0], harness.Request{Path: "/tiles/7", Key: key}, 1000)
 
 		tenant := func(name string) harness.Request {
 			return harness.Request{Path: "/", Key: keys[way][1], Host: way + name + ".sites.example"}

@@ -91,7 +91,7 @@ func TestModelClients_Long(t *testing.T) {
 			cost_per_million = [3000000, 15000000], cost_default = 100 }]`,
 	}})
 	node := c.URLs[0]
-	a := harness.Register(t, node)
+	a := c.RegisterSeller(t, 1)
 	reader := a.NewKey(t, node, 0, "events:read").Secret
 
 	harness.Must(t, node, harness.Request{Path: "/v1/models?key=" + reader}, http.StatusUnauthorized)

@@ -73,7 +73,8 @@ func TestResale_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	s := startResale(t)
-	regulars, trials := s.addBuyers("regular", 5*dollar), s.addBuyers("trial", dollar)
+	// Each running request of a regular reserves the cost of the most expensive response.
+	regulars, trials := s.addBuyers("regular", 50*dollar), s.addBuyers("trial", dollar)
 
 	s.buy("slow", regulars...)
 	s.awaitThinking(3 * len(regulars)) // the balancer has given each node a third
