@@ -38,7 +38,8 @@ func (c *issuersCluster) ask(n *node.Node, way, token string) (int, http.Header)
 	c.t.Helper()
 	sent := map[string]string{"authorization": "Bearer " + token, "x-mail": "spoofed", "x_mail": "spoofed", "x-auth-issuer": "spoofed", "content-type": "application/json"}
 	if strings.Contains(way, "/verify") {
-		delete(sent, "x_mail") // a check refuses this spelling, because a proxy would pass it on
+		delete(sent, "x-mail") // a check refuses both spellings, because the shipped proxy files would pass them on
+		delete(sent, "x_mail")
 	}
 	if way == "gRPC" {
 		return c.askGRPC(n, sent)

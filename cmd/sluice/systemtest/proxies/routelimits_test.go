@@ -44,7 +44,12 @@ func (s *shop) limitsOfRoutes(t *testing.T) {
 		config := s.AuthConfig("nginx.conf")
 		config.Beside = []string{filepath.Join("forward-auth", "nginx-location.conf")}
 		config.Replace = append(config.Replace, "set $sluice_site *;", "set $sluice_site "+name+";")
-		return []string{s.Started(t, "nginx", harness.RunProxy(t, config, harness.NginxCommand(harness.NeedProgram(t, "nginx"))))}
+		url := harness.RunProxy(t, config, harness.NginxCommand(harness.NeedProgram(t, "nginx")))
+		harness.Eventually(t, harness.ReadyWithin, "nginx listens", func() error {
+			_, err := harness.Send(url, harness.Request{Path: "/"})
+			return err
+		})
+		return []string{url}
 	}
 	for way, at := range map[string][2][]string{"gateway": {c.URLs, c.URLs}, "nginx": {site("127.0.0.1"), site("*.sites.example")}} {
 		key, bases := keys[way][0], at[1]

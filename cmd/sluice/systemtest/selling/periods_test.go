@@ -170,7 +170,7 @@ func (b *billedCluster) runReportsOverMonthEnd() {
 	defer running.Wait()
 	for i := range 10 {
 		running.Go(func() {
-			req, _ := http.NewRequest("GET", b.URLs[otherNodes(leader)[i%2]-1]+"/reports", nil)
+			req, _ := http.NewRequest("POST", b.URLs[otherNodes(leader)[i%2]-1]+"/reports", nil)
 			req.Header.Set("X-API-Key", b.keys["reader"])
 			res, err := (&http.Client{Timeout: time.Minute}).Do(req)
 			if err != nil {
@@ -225,7 +225,7 @@ func startBilledCluster(t *testing.T, program, onFailure string) *billedCluster 
 	t.Cleanup(app.Close)
 	b.Control = harness.Control{Cluster: newClusterWithClock(t, b.clock, "SLUICE_ON_FAILURE="+onFailure, "SLUICE_LIMITS__API_KEY__LIMIT=60000",
 		fmt.Sprintf(`SLUICE_ROUTES=[{ name = "orders", path = "/orders", upstreams = [%q], rules = [{ methods = ["*"] }] }, `+
-			`{ name = "reports", path = "/reports", upstreams = [%[1]q], rules = [{ methods = ["*"] }] }]`, app.URL),
+			`{ name = "reports", path = "/reports", upstreams = [%[1]q], rules = [{ methods = ["POST"] }] }]`, app.URL),
 		`SLUICE_LIMITS__POLICIES=[{ name = "monthly", by = ["owner"], routes = ["orders", "reports"], window = "month", limit = 10000, `+
 			`prices = [{ routes = ["reports"], cost_fields = ["cost"], cost_default = 1 }] }]`,
 	), T: t}

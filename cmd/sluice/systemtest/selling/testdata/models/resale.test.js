@@ -93,6 +93,10 @@ const habits = {
       const results = await Promise.allSettled(atOnce(10, (turn) => ask(client, turn, 'Hi')));
       refusals = results.filter(({ status }) => status === 'rejected');
     }
+    // A customer who cannot afford several advances goes on with one request at a time.
+    for (let turn = 0, known = refusals.length; refusals.length === known; turn++) {
+      await ask(client, turn, 'Hi').catch((reason) => refusals.push({ reason }));
+    }
     for (const { reason } of refusals) assert.ok([402, 429].includes(reason.status), reason);
   },
 };
