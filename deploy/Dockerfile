@@ -5,7 +5,7 @@
 #
 # docs/operate/install.md#containers shows how to run it. deploy/package/image.json has the same settings for deploy/release.
 
-FROM golang:1.26.10-bookworm AS build
+FROM golang:1.27.3-bookworm AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

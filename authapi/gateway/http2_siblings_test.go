@@ -81,7 +81,7 @@ func TestHTTP2_ALargeHeadIsRefusedAlone(t *testing.T) {
 		want   string
 	}{
 		"64 kB of cookies": {slices.Repeat([]string{"cookie", "a=" + strings.Repeat("~", 4000)}, 16), `"code":"headers_too_large"`},
-		"1,800 headers":    {slices.Repeat([]string{"a", "b"}, 1800), ":status: 431"}, // Go 1.27 refuses them itself
+		"1,800 headers":    {slices.Repeat([]string{"a", "b"}, 1800), `"code":"headers_too_large"`},
 	} {
 		c := s.connectFrames()
 		c.must(c.post("/api/v1/events/echo", 1, "x-api-key", s.key))

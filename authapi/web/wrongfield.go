@@ -3,13 +3,12 @@ package web
 import (
 	"bytes"
 	"cmp"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"reflect"
 	"strconv"
 	"strings"
-
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // UnmarshalStrictly reads JSON into v. It refuses names that are unknown, repeated or in another case, unless options allow them.

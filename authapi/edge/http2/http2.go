@@ -76,6 +76,7 @@ func (s *Server) Serve(raw net.Conn) error {
 		DisableGeneralOptionsHandler: true,
 		HTTP2:                        &bounds,
 		MaxHeaderBytes:               maxHead,
+		MaxHeaderValueCount:          maxHead, // the default of 500 is below Sluice's own bound
 		Protocols:                    new(http.Protocols),
 		IdleTimeout:                  s.HTTP.IdleTimeout,
 		WriteTimeout:                 refusalTimeout, // serveStream removes it from all other streams
@@ -91,7 +92,7 @@ func (s *Server) Serve(raw net.Conn) error {
 		},
 	}
 	server.Protocols.SetUnencryptedHTTP2(true) // TLS ends below the count of frames
-	ignorePriorities(server)
+	server.DisableClientPriority = true        // otherwise one stream could starve, and be cut as too slow
 	if err := server.Serve(&oneConn{conn: shared.Decrypted(), addr: raw.LocalAddr()}); !errors.Is(err, errAccepted) {
 		return fmt.Errorf("serve HTTP/2: %w", err)
 	}

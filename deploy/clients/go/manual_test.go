@@ -61,7 +61,7 @@ func TestManual_ExampleRuns(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "shop")
 	must(0, os.Mkdir(dir, 0o700))
 	must(0, os.Symlink(must(filepath.Abs("../../..")), filepath.Join(dir, "../sluice")))
-	must(0, os.WriteFile(filepath.Join(dir, "go.mod"), []byte("module shop\ngo 1.24\n"), 0o600))
+	must(0, os.WriteFile(filepath.Join(dir, "go.mod"), []byte("module shop\ngo 1.27.0\n"), 0o600))
 	must(0, os.WriteFile(filepath.Join(dir, "main.go"), fmt.Appendf(nil, exampleProgram, blocks("go")), 0o600))
 	closed := httptest.NewServer(nil)
 	closed.Close()

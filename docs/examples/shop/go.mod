@@ -1,6 +1,6 @@
 module sluice/docs/examples/shop
 
-go 1.26.0
+go 1.27.0
 
 require sluice/deploy/clients/go v0.0.0
 
