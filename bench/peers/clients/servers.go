@@ -21,7 +21,7 @@ import (
 var nodeWorker []byte
 
 // nodePackages are the fastest Redis limiter for Node.js that we know, and what builds Sluice's client.
-var nodePackages = []string{"ioredis@5", "rate-limiter-flexible@7", "typescript@5.9.3", "@types/node@20", "@types/express@5", "fastify@5"}
+var nodePackages = []string{"ioredis@6", "rate-limiter-flexible@11", "typescript@5.9.3", "@types/node@26", "@types/express@5", "fastify@5"}
 
 const (
 	nodes       = 3

@@ -1,7 +1,7 @@
 // Command renew copies the console's libraries out of their npm packages. It needs npm, and runs at the root of the repository:
 //
 //	go run ./authapi/web/console/renew                  # the pinned versions; fails if a package's hash has changed
-//	go run ./authapi/web/console/renew preact@10.29.8   # pins another version
+//	go run ./authapi/web/console/renew preact@11.3.0   # pins another version
 package main
 
 import (

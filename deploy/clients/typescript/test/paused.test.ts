@@ -37,7 +37,7 @@ async function buildExamples(t: TestContext) {
     const server = app.listen(0, "127.0.0.1", () => console.log("http://127.0.0.1:" + server.address().port));
     process.stdin.resume().on("end", () => process.exit());`);
   const module = "sluice/deploy/clients/go";
-  write("go.mod", `module billing\ngo 1.24\nrequire ${module} v0.0.0\nreplace ${module} => ${JSON.stringify(join(root, "../go"))}\n`);
+  write("go.mod", `module billing\ngo 1.27.0\nrequire ${module} v0.0.0\nreplace ${module} => ${JSON.stringify(join(root, "../go"))}\n`);
   write("main.go", `
     package main
     import ("cmp"; "context"; "fmt"; "io"; "log"; "net/http"; "net/http/httptest"; "os"; sluice "${module}")
