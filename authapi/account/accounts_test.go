@@ -213,11 +213,9 @@ func TestRegister_Taken(t *testing.T) {
 	var wg sync.WaitGroup
 	statuses := make([]int, 8)
 	for i := range statuses {
-		wg.Add(1)
-		go func() {
-			defer wg.Done()
+		wg.Go(func() {
 			statuses[i] = post("at-once", fmt.Sprintf("at-once-%d@example.com", i)).Status
-		}()
+		})
 	}
 	wg.Wait()
 	slices.Sort(statuses)
@@ -272,13 +270,11 @@ func TestLogin_UnknownUserWaitsForAWorkerToo(t *testing.T) {
 	release := holdHashSlots(e.Server, held)
 	var wg sync.WaitGroup
 	for _, name := range []string{p.Name, "nobody-here", "no such name"} {
-		wg.Add(1)
-		go func() {
-			defer wg.Done()
+		wg.Go(func() {
 			if a := e.Send("POST", "/api/v1/auth/login", "", object{"username": name, "password": "wrong-password-1"}); a.Status != 401 {
 				t.Errorf("%q: status %d", name, a.Status)
 			}
-		}()
+		})
 	}
 	apitest.Eventually(t, "three sign-ins in the queue", func() bool { return e.Server.Passwords.Count().Waiting == 3 })
 	release()
@@ -293,11 +289,9 @@ func TestPasswords_FullQueueIsOverloaded(t *testing.T) {
 	release := holdHashSlots(e.Server, held)
 	var wg sync.WaitGroup
 	for range 2 {
-		wg.Add(1)
-		go func() {
-			defer wg.Done()
+		wg.Go(func() {
 			e.Login(p)
-		}()
+		})
 	}
 	apitest.Eventually(t, "two sign-ins in the queue", func() bool { return e.Server.Passwords.Count().Waiting == 2 })
 	before := e.Limits.Refunded()

@@ -101,9 +101,7 @@ func TestRefresh_ManyAtOnceGetOneSuccessor(t *testing.T) {
 	var wg sync.WaitGroup
 	got := map[string]int{}
 	for range 8 {
-		wg.Add(1)
-		go func() {
-			defer wg.Done()
+		wg.Go(func() {
 			a := e.Refresh(p.Refresh)
 			if a.Status != 200 {
 				t.Errorf("status %d: %s", a.Status, a.Body)
@@ -112,7 +110,7 @@ func TestRefresh_ManyAtOnceGetOneSuccessor(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			got[a.Object(t)["refresh_token"].(string)]++
-		}()
+		})
 	}
 	wg.Wait()
 	if len(got) != 1 {

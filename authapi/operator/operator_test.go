@@ -17,8 +17,7 @@ import (
 
 // problemCode is the code of a *Problem, "" for any other error and for none.
 func problemCode(err error) string {
-	var p *web.Problem
-	if errors.As(err, &p) {
+	if p, ok := errors.AsType[*web.Problem](err); ok {
 		return p.Code
 	}
 	return ""

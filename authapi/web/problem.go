@@ -170,13 +170,11 @@ func Unchanged(err error) bool {
 // ProblemOf returns the answer for an error. If the tables do not have err, listed is false, p is a 500 without details, and
 // the caller should log err. The caller may change p.
 func ProblemOf(err error) (p *Problem, listed bool) {
-	var own *Problem
-	if errors.As(err, &own) {
+	if own, ok := errors.AsType[*Problem](err); ok {
 		p := *own
 		return &p, true
 	}
-	var refusal *state.Refusal
-	if errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[*state.Refusal](err); ok {
 		if r, ok := refusals[refusal.Code]; ok {
 			return NewProblem(r.status, refusal.Code, r.detail), true
 		}

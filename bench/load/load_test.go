@@ -229,8 +229,7 @@ func TestLoad_TellsEveryMistake(t *testing.T) {
 		Targets: []string{"nowhere"}, Scenario: "verify-everything", Rates: []float64{0, math.NaN()}, Duration: time.Millisecond, Users: -1,
 		Distribution: "normal", ZipfExponent: 1, Path: "x y", APIKeys: []string{"a\r\nb"}, Organization: "org_x",
 	}.Run(t.Context())
-	var options *option.Error
-	if !errors.As(err, &options) {
+	if _, ok := errors.AsType[*option.Error](err); !ok {
 		t.Fatalf("got %v", err)
 	}
 	for _, want := range []string{"targets: ", "scenario: there is no", "rates: want 0.1 to 1000000, not 0", "not NaN", "duration: ", "users: ", "distribution: ",

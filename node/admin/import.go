@@ -92,8 +92,7 @@ func (a *Server) importLines(w http.ResponseWriter, r *http.Request) error {
 	if err == nil {
 		report, err = a.cfg.API.Operator.Importer(adminhttp.Operator(r)).Import(ctx, body, first, dry)
 	}
-	var tooLarge *http.MaxBytesError
-	if errors.As(err, &tooLarge) {
+	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		err = web.NewAdminProblem(http.StatusRequestEntityTooLarge, "body_too_large", fmt.Sprintf("the lines of one request are more than %d MiB", most>>20))
 	}
 	if report.Users+report.Keys+report.Owners+report.Organizations+report.Returned+report.Spent > 0 && !dry {

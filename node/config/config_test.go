@@ -66,8 +66,7 @@ func TestExample_DecodesStrictlyWithEverySetting(t *testing.T) {
 	var strict Config
 	// The library's own strictness, beside ours: go-toml knows nothing of Duration but its UnmarshalText.
 	if err := toml.NewDecoder(strings.NewReader(text)).DisallowUnknownFields().Decode(&strict); err != nil {
-		var missing *toml.StrictMissingError
-		if errors.As(err, &missing) {
+		if missing, ok := errors.AsType[*toml.StrictMissingError](err); ok {
 			t.Fatal(missing.String())
 		}
 		t.Fatal(err)
@@ -427,8 +426,7 @@ registration = "close"
 [limits.user]
 window = "1ms"
 `), nil)
-	var ce *ConfigError
-	if !errors.As(err, &ce) {
+	if _, ok := errors.AsType[*ConfigError](err); !ok {
 		t.Fatal(err)
 	}
 	text := err.Error()

@@ -157,8 +157,7 @@ func (v *validator) policies() {
 			v.fail(fmt.Sprintf("limits.policies[%d]", i), "%v", err)
 		}
 	}
-	var tooMany *policy.TooManyPoliciesError
-	if errors.As(policy.CheckPolicies(limits, list), &tooMany) {
+	if tooMany, ok := errors.AsType[*policy.TooManyPoliciesError](policy.CheckPolicies(limits, list)); ok {
 		last := tooMany.Policies[policy.MaxCharges-1] // the first that is one too many
 		i := slices.IndexFunc(all, func(p PolicyConfig) bool { return p.Name == last })
 		v.fail(fmt.Sprintf("limits.policies[%d]", i), "%v", tooMany)

@@ -351,15 +351,13 @@ func (j *joiner) ask(ctx context.Context, req func() joinRequest) (joinReply, er
 				j.learn(reply)
 				return reply, nil
 			}
-			var refused *peer.RefusedError
-			if errors.As(err, &refused) {
+			if _, ok := errors.AsType[*peer.RefusedError](err); ok {
 				return joinReply{}, fmt.Errorf("join: %w", err)
 			}
 			if ctx.Err() != nil {
 				return joinReply{}, context.Cause(ctx)
 			}
-			var early *peer.NotYetError
-			if errors.As(err, &early) {
+			if early, ok := errors.AsType[*peer.NotYetError](err); ok {
 				// The leader itself has answered, so other targets would add nothing.
 				waiting = "the leader to agree: " + early.Reason
 				break

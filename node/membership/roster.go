@@ -247,8 +247,7 @@ func (ll *leaderLoop) keepRoster(ctx context.Context, servers []datadir.Member) 
 	err := ll.propose(ctx, state.SetRoster{
 		Nodes: next, PreviousIndex: previous.Index, KeepFrom: ll.now().Add(-rosterKeep).UnixMilli(),
 	})
-	var refusal *state.Refusal
-	if errors.As(err, &refusal) {
+	if _, ok := errors.AsType[*state.Refusal](err); ok {
 		return nil // another roster was committed meanwhile; the next round retries
 	}
 	if err != nil {

@@ -87,8 +87,7 @@ func answered(ctx context.Context, p *provider, e *endpoints, st *signIn, code, 
 // giveUp reports a failed sign-in to the page that began it, or to the browser if there is no such page.
 func (s *Service) giveUp(c *edge.Call, p *provider, st *signIn, err error) {
 	reason := ""
-	var at *providerError
-	if errors.As(err, &at) {
+	if at, ok := errors.AsType[*providerError](err); ok {
 		reason = at.reason
 		if at.cause != nil {
 			s.cfg.Logger.Warn("sign-in with a provider failed", "provider", p.Name, "step", at.reason, "error", at.cause, "request_id", c.RequestID)
@@ -98,8 +97,7 @@ func (s *Service) giveUp(c *edge.Call, p *provider, st *signIn, err error) {
 	if !listed {
 		s.cfg.Logger.Error("request failed", "error", err, "route", c.Pattern(), "request_id", c.RequestID)
 	}
-	var told *toldError
-	if !errors.As(err, &told) {
+	if _, ok := errors.AsType[*toldError](err); !ok {
 		if reason == "" {
 			reason = pr.Code
 		}

@@ -320,11 +320,9 @@ func TestRotateKey_ManyAtOnce(t *testing.T) {
 	var wg sync.WaitGroup
 	answers := make([]apitest.Answer, 8)
 	for i := range answers {
-		wg.Add(1)
-		go func() {
-			defer wg.Done()
+		wg.Go(func() {
 			answers[i] = e.Send("POST", path, p.Token, nil)
-		}()
+		})
 	}
 	wg.Wait()
 	alive := 0

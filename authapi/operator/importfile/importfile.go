@@ -106,8 +106,7 @@ func ParseTime(text string) (millis int64, wrong string) {
 // DecodeLine reads the JSON object of a line into v, a pointer to a struct. It returns what is wrong with the line, "" for nothing.
 func DecodeLine(text []byte, v any) string {
 	text, err := textfile.Decode(text)
-	var encoding *textfile.Error
-	if errors.As(err, &encoding) {
+	if encoding, ok := errors.AsType[*textfile.Error](err); ok {
 		return encoding.Problem
 	}
 	if text = bytes.TrimSpace(text); len(text) == 0 || text[0] != '{' {

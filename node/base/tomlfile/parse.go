@@ -30,8 +30,7 @@ func Parse(source string, data []byte) (document map[string]any, text []byte, pr
 	}
 	m := Problem{Source: source}
 	at := len(text)
-	var wrong *toml.DecodeError
-	if errors.As(err, &wrong) {
+	if wrong, ok := errors.AsType[*toml.DecodeError](err); ok {
 		m.Line, m.Column = wrong.Position()
 		m.Key = strings.Join(wrong.Key(), ".")
 		at = LineStart(text, m.Line) + m.Column - 1
@@ -46,8 +45,7 @@ func Parse(source string, data []byte) (document map[string]any, text []byte, pr
 // encodingProblem converts an error of package textfile.
 func encodingProblem(source string, err error) Problem {
 	m := Problem{Source: source, Message: err.Error()}
-	var wrong *textfile.Error
-	if errors.As(err, &wrong) {
+	if wrong, ok := errors.AsType[*textfile.Error](err); ok {
 		m.Line, m.Column, m.Message = wrong.Line, wrong.Column, wrong.Problem
 	}
 	return m

@@ -186,8 +186,7 @@ func withClaims(config *tls.Config) *tls.Config {
 }
 
 func whoClaims(err error) secret.PeerIdentity {
-	var claim *claimError
-	if errors.As(err, &claim) {
+	if claim, ok := errors.AsType[*claimError](err); ok {
 		return claim.who
 	}
 	return secret.PeerIdentity{}

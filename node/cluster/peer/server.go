@@ -293,8 +293,7 @@ func outcomeOf(err error) (outcome string, status int, text string) {
 	case errors.Is(err, ErrNotLeader):
 		return outcomeNotLeader, http.StatusMisdirectedRequest, ""
 	case errors.Is(err, state.ErrUnavailable):
-		var early *NotYetError
-		if errors.As(err, &early) {
+		if early, ok := errors.AsType[*NotYetError](err); ok {
 			text = early.Reason
 		}
 		return outcomeUnavailable, http.StatusServiceUnavailable, text

@@ -256,8 +256,7 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 		if ctx.Err() != nil {
 			err = context.Cause(ctx)
 		}
-		var wrapped *url.Error
-		if errors.As(err, &wrapped) {
+		if wrapped, ok := errors.AsType[*url.Error](err); ok {
 			err = wrapped.Err // it names the address once more
 		}
 		var dial *net.OpError

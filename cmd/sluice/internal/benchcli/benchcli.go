@@ -134,8 +134,7 @@ func (c *benchAccuracyCommand) Run(ctx context.Context, env shell.Env) error {
 		},
 	}
 	report, err := measurement.Run(ctx)
-	var options *option.Error
-	if errors.As(err, &options) {
+	if _, ok := errors.AsType[*option.Error](err); ok {
 		return shell.Usagef("%s", err.Error())
 	}
 	if len(report.Results) > 0 || c.JSON {

@@ -61,8 +61,7 @@ func (c *benchCompareCommand) Run(env shell.Env) error {
 		return err
 	}
 	comparison, err := compare.CompareMeasured(first, second, compare.Tolerance{Throughput: c.ThroughputBound, Latency: c.LatencyBound})
-	var options *option.Error
-	if errors.As(err, &options) {
+	if _, ok := errors.AsType[*option.Error](err); ok {
 		return shell.Usagef("%s", err.Error())
 	}
 	if err != nil {

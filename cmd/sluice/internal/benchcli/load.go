@@ -165,8 +165,7 @@ func (f *benchLoadFlags) measure(ctx context.Context, env shell.Env, load load.L
 	}
 	load.Targets, load.APIHost, load.Trust, load.Operators = c.targets, c.apiHost, c.trust, c.operators
 	report, err := load.Run(ctx)
-	var options *option.Error
-	if errors.As(err, &options) {
+	if _, ok := errors.AsType[*option.Error](err); ok {
 		return nil, shell.Usagef("%s", err.Error())
 	}
 	if len(report.Steps) > 0 && report.Provenance.Cluster.Seen > 0 { // other servers have no policies

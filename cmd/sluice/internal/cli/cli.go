@@ -203,14 +203,12 @@ func report(stderr io.Writer, err error) int {
 	if err == nil {
 		return ExitDone
 	}
-	var mistakes *config.ConfigError
-	if errors.As(err, &mistakes) {
+	if mistakes, ok := errors.AsType[*config.ConfigError](err); ok {
 		fmt.Fprintln(stderr, strings.TrimRight(mistakes.Error(), "\n"))
 		return ExitUsage
 	}
 	fmt.Fprintf(stderr, "sluice: %v\n", err)
-	var usage *shell.UsageError
-	if errors.As(err, &usage) {
+	if _, ok := errors.AsType[*shell.UsageError](err); ok {
 		return ExitUsage
 	}
 	return ExitFailed

@@ -32,8 +32,7 @@ func ReadText(env Env, path string, most int64) (text []byte, source string, err
 		return nil, source, Usagef("%s is larger than %d KiB", source, most>>10)
 	}
 	text, err = textfile.Decode(text)
-	var wrong *textfile.Error
-	if errors.As(err, &wrong) {
+	if wrong, ok := errors.AsType[*textfile.Error](err); ok {
 		err = &tomlfile.Error{Mistakes: []tomlfile.Problem{{Source: source, Line: wrong.Line, Column: wrong.Column, Message: wrong.Problem}}}
 	}
 	return text, source, err

@@ -167,8 +167,7 @@ func runInHub() (code int, err error) {
 		case s := <-signals:
 			inside.Process.Signal(s)
 		case err := <-done:
-			var exit *exec.ExitError
-			if errors.As(err, &exit) {
+			if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 				return max(exit.ExitCode(), 1), nil
 			}
 			return 0, err
