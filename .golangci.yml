@@ -76,7 +76,7 @@ linters:
       # Every switch on the algorithm names all algorithms, so that none is treated as another by default.
       default-signifies-exhaustive: false
       # Switches on these types pick out a few values on purpose.
-      ignore-enum-types: \.(Window|TransferKind|lane)$
+      ignore-types: ['\.(Window|TransferKind|lane)$']
     forbidigo:
       analyze-types: true
       forbid:

@@ -10,8 +10,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math/big"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -193,7 +193,10 @@ func CheckJWKS(t *testing.T, a Answer, alg, token string) {
 		case "OKP":
 			key = ed25519.PublicKey(part(k["x"]))
 		case "EC":
-			key = &ecdsa.PublicKey{Curve: elliptic.P256(), X: new(big.Int).SetBytes(part(k["x"])), Y: new(big.Int).SetBytes(part(k["y"]))}
+			var err error
+			if key, err = ecdsa.ParseUncompressedPublicKey(elliptic.P256(), slices.Concat([]byte{4}, part(k["x"]), part(k["y"]))); err != nil {
+				t.Fatal(err)
+			}
 		}
 		if k["alg"] != alg || k["use"] != "sig" || k["d"] != "" || k["k"] != "" {
 			t.Errorf("key %v", k)
