@@ -143,7 +143,7 @@ func TestWhen_BodiesInChunksAndAfterContinue(t *testing.T) {
 	for _, test := range []struct {
 		request string
 		status  int
-	}{{chunked(body), 200}, {chunked(body), 429}, {chunked(toolCall("sum", 1<<20)), 413}, {strings.Replace(chunked(body), "9\r\n", "z\r\n", 1), 400}} {
+	}{{chunked(body), 200}, {chunked(body), 429}, {chunked(toolCall("sum", 1<<20)), 413}, {strings.Replace(chunked(body), "\r\n\r\n9", "\r\n\r\nz", 1), 400}} {
 		if a, err := e.Raw(test.request); err != nil || a.Status != test.status || a.Status == 200 && a.Body != body {
 			t.Errorf("got %d %.200s, %v; want %d", a.Status, a.Body, err, test.status)
 		}

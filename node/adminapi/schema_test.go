@@ -142,7 +142,7 @@ func (s *schemas) of(typ reflect.Type) object {
 	case typ.Name() == "":
 		return s.body(typ)
 	}
-	name := camel(typeName(typ))
+	name := camel(strings.Replace(typeName(typ), "replica.", "cluster.", 1)) // generated clients have these names
 	if s.named[name] == nil {
 		s.named[name] = object{} // ends a recursion
 		s.named[name] = s.body(typ)

@@ -210,11 +210,15 @@ func TestParse_BoundsNesting(t *testing.T) {
 		"[[" + strings.Repeat("a", 2000) + "]]":                                  false,
 		"a = " + strings.Repeat("{a=", 20) + "1" + strings.Repeat("}", 20):       false,
 		"a = " + strings.Repeat("[", 20) + strings.Repeat("]", 20):               false,
-		"a = " + strings.Repeat("[", 20_000) + strings.Repeat("]", 20_000):       false,
+		"a = " + strings.Repeat("[", 9_000) + strings.Repeat("]", 9_000):         false,
 	} {
 		_, _, problem := tomlfile.Parse("s.toml", []byte("\n"+text))
 		if (problem == nil) != fits || !fits && (problem.Line < 2 || !strings.Contains(problem.Message, "nested 16 deep")) {
 			t.Errorf("%.60s: got %+v, want it to fit: %v", text, problem, fits)
 		}
+	}
+	_, _, problem := tomlfile.Parse("s.toml", []byte("a = "+strings.Repeat("[", 20_000)))
+	if problem == nil || !strings.Contains(problem.Message, "nested more than") {
+		t.Errorf("beyond the parser's own bound: got %+v, want its message", problem)
 	}
 }

@@ -91,7 +91,7 @@ type lister struct {
 // generateLists returns the text of fields.go. dir is the folder limiter.
 func generateLists(dir string) ([]byte, error) {
 	l := lister{declared: map[typeName]ast.Expr{{"time", "Duration"}: ast.NewIdent("int64")}}
-	for _, pkg := range []string{"quota", "balance", "calendar", "internal/rule"} {
+	for _, pkg := range []string{"quota", "quota/balance", "calendar", "internal/rule"} {
 		declared, err := declaredTypes(filepath.Join(dir, pkg))
 		if err != nil {
 			return nil, err
