@@ -64,7 +64,7 @@ func oldPeerAt(ctx context.Context, network *peer.Network, entries []string, clu
 }
 
 // ReachFloor returns once this node has applied a level that it can serve. It asks the leader for the rise, because a leader of the
-// previous release would wait ten minutes.
+// previous release would wait ten minutes. Call it once.
 func (ms *Membership) ReachFloor(ctx context.Context, k *consensus.Raft) error {
 	for ms.cfg.FSM.Level() < state.Floor {
 		_, err := ms.cfg.Replica.Propose(ctx, consensus.NewRequestID(), state.RaiseLevel{Level: state.Floor})
@@ -79,6 +79,7 @@ func (ms *Membership) ReachFloor(ctx context.Context, k *consensus.Raft) error {
 			return context.Cause(ctx)
 		}
 	}
+	close(ms.atFloor)
 	return nil
 }
 

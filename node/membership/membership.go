@@ -115,15 +115,14 @@ type Membership struct {
 	votes      sync.Mutex // held from counting the voters until the change is committed; taken after levels
 	levels     sync.Mutex // held while the cluster's level is raised, and while a node is taken in
 
+	atFloor      chan struct{}          // closed by ReachFloor
 	floorTrouble atomic.Pointer[string] // why the last rise to the floor has failed
 	blockedSince time.Time              // when only silent members first held that rise back; guarded by levels
 }
 
 // New returns the membership of a node whose network advertises its addresses. It starts nothing.
 func New(c Config) *Membership {
-	ms := &Membership{
-		self: c.Self, cfg: c,
-	}
+	ms := &Membership{self: c.Self, cfg: c, atFloor: make(chan struct{})}
 	ms.others.added = make(chan struct{}, 1)
 	ms.newFormer(c.Log.With("component", "peer"))
 	return ms

@@ -32,6 +32,11 @@ func (ms *Membership) announce(ctx context.Context) {
 			}
 		})
 	}
+	select { // a proposal below the floor would be refused, and the node would be ready before its retry
+	case <-ms.atFloor:
+	case <-ctx.Done():
+		return
+	}
 	for {
 		if ms.announced() {
 			return
