@@ -25,7 +25,7 @@ limits.policies = [{ name = "p", routes = ["a"], by = ["key", "query:q"], limit 
 	c := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Admin),
 		nodetest.WithOptions(func(int) []node.Option { return []node.Option{node.WithLevel(level)} }))
 	m := c.Members[0]
-	nodetest.Exchange(t, "PUT", nodetest.AdminURL(m)+"/settings", "", body, nil, http.StatusServiceUnavailable)
+	nodetest.Exchange(t, "PUT", nodetest.AdminURL(m)+"/settings", "", body, nil, http.StatusConflict)
 	c.Stop(0)
 	level = state.Level
 	c.Start(0)

@@ -268,8 +268,15 @@ func TestReplacedNodes_AreRemovedAndRestored_Long(t *testing.T) {
 	listener := c.Add()
 	c.Members[listener].Config.Membership.Voter = false
 	startAll(c, listener)
-	stopTogether(t, c, 0, 1, 2)
 	m := c.Members[3]
+	for old := range 3 { // the machines are switched off, so no stand-in lends their shares
+		nodetest.WaitFor(t, "an old node gives up its vote", func() error {
+			return nodetest.AdminPost(m, "/v1/cluster/demote", adminapi.ChangeVote{Node: c.Members[old].Node.ID()}, new(adminapi.ChangedVote))
+		})
+	}
+	for old := range 3 {
+		c.Stop(old)
+	}
 	nodetest.WaitFor(t, "one line of advice", func() error { // until gossip gives a node up, it gets a line of its own
 		const want = "`sluice limits restore --remove-dead --yes`"
 		if s := lacks(t, m, adminapi.CauseSilent, 100); len(s.Advice) != 1 || !strings.Contains(s.Advice[0], want) {
@@ -284,6 +291,13 @@ func TestReplacedNodes_AreRemovedAndRestored_Long(t *testing.T) {
 	if status != http.StatusForbidden || !strings.Contains(string(body), adminapi.RemoveMember.Endpoint.Pattern) {
 		t.Errorf("a token that may only restore got %d %s, want a 403 that names the removal", status, body)
 	}
+	nodetest.WaitFor(t, "gossip gives the old nodes up", func() error {
+		var out adminapi.LimitsRestored
+		if err := nodetest.AdminPost(m, "/v1/limits/restore", adminapi.LimitsRestore{RemoveDead: true}, &out); err != nil || len(out.Removed) < 3 {
+			return fmt.Errorf("a preview gives %+v, %v", out, err)
+		}
+		return nil
+	})
 	for _, confirm := range []bool{false, true} {
 		nodetest.WaitRoles(t, m, 3, 4)
 		var out adminapi.LimitsRestored

@@ -97,6 +97,8 @@ func Verify(t *testing.T, m *Member, address string) int {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
+	// With the body unread, the next request may dial a connection that stays unused. A stopping node waits five seconds for such a one.
+	io.Copy(io.Discard, resp.Body)
 	// A node that is not ready sends its health report with a 503. Its own refusals are problems instead.
 	if resp.Header.Get("Content-Type") == "application/json" {
 		return http.StatusOK
