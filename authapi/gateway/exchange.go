@@ -252,7 +252,11 @@ func (x *exchange) send(c *edge.Call, out *outgoing) error {
 		now := x.gateway.cfg.Clock()
 		what := x.outcomeOf(err)
 		if what != outcomeAbandoned && !x.stale {
-			u.streak.note(out.response.status, err, now)
+			status := 0
+			if err == nil { // after a timeout, the connection may still be writing the response
+				status = out.response.status
+			}
+			u.streak.note(status, err, now)
 		}
 		if p.note(c, u, what, x.stale, x.sent, now) {
 			x.gateway.cfg.Logger.Warn("upstream ejected", "route", x.route.Name, "upstream", u.URL, "error", err)
