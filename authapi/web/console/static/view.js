@@ -133,7 +133,8 @@ export const field = component((/** @type {Field} */ { label, hint, options, sug
   useLayoutEffect(() => {
     if (input.current && input.current.value !== value && (!options || value in options)) input.current.value = value;
   }, [value]);
-  const pattern = rest.required && !options && !rest.rows && rest.type !== 'password' ? '.*\\S.*' : undefined; // spaces alone are no value
+  // Spaces alone are no value. A field always has a pattern, because Preact leaves one that goes as "", which refuses every text.
+  const pattern = options || rest.rows ? undefined : rest.required && rest.type !== 'password' ? '.*\\S.*' : '.*';
   const props = { id, pattern, ref: input, 'aria-describedby': hint && `${id}-hint`, list: suggestions && `${id}-list`, autocomplete: 'off', ...rest };
   return html`<div class="field">
     <label for=${id}>${label}</label>
