@@ -10,7 +10,7 @@ import fastify from "fastify";
 import { headersOf } from "../dist/decide.js";
 import * as forExpress from "../dist/express.js";
 import * as forFastify from "../dist/fastify.js";
-import type { AuthOptions, LimitCheck } from "../dist/index.js";
+import type { AuthOptions, LimitCheck, Sluice } from "../dist/index.js";
 import { dev, newCheck, newKey, serve, sluice, startSelling } from "./cluster.ts";
 
 const issuerKeys = generateKeyPairSync("ed25519");
