@@ -95,7 +95,7 @@ func TestUpgrade_UnknownConditions_Long(t *testing.T) {
 
 	// The old release can return neither with new data nor with old data, and cannot join without data.
 	c.End(syscall.SIGTERM, 3)
-	wantNeverServes(c, before, 3, office, clusterLevel)
+	wantNeverServes(c, before, 3, office, clusterLevel+"|unknown field") // it reads the record of its stand-in before the level
 	wantNeverServes(c, before, 4, office, "was removed|"+clusterLevel)
 	if err := os.RemoveAll(filepath.Join(filepath.Dir(c.ConfigFile(4)), "data")); err != nil {
 		t.Fatal(err)
