@@ -41,7 +41,7 @@ func main() {
 	expect(len(listed.Data) == 1 && listed.Data[0].Id == key.Id)
 
 	application := client("X-API-Key", key.Key)
-	verified := answer(application.VerifyWithResponse(ctx, nil)).HTTPResponse
+	verified := answer(application.VerifyWithResponse(ctx, &made.VerifyParams{Anonymous: new(made.VerifyParamsAnonymousDeny)})).HTTPResponse
 	expect(verified.Header.Get("X-Auth-Key") == key.Id)
 	limit, window := 5, 60
 	check := answer(application.CheckLimitsWithResponse(ctx, nil, made.LimitCheck{Key: "login:ada", Limit: &limit, WindowSeconds: &window})).JSON200

@@ -23,7 +23,7 @@ async function main() {
   assert.deepEqual(listed.data.map((key) => key.id), [made.id]);
 
   const application = client(made.key);
-  const verified = await sluice.verify({ client: application });
+  const verified = await sluice.verify({ client: application, query: { anonymous: "deny" } });
   assert.equal(verified.response?.headers.get("X-Auth-Key"), made.id);
   const check = expect(await sluice.checkLimits({ client: application, body: { key: "login:ada", limit: 5, window_seconds: 60 } }));
   assert.deepEqual([check.allowed, check.remaining], [true, 4]);

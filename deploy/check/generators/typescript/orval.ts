@@ -26,7 +26,7 @@ async function main() {
   assert.deepEqual(listed.data.data.map((key) => key.id), [made.data.id]);
 
   const application = { headers: { "X-API-Key": made.data.key } };
-  const verified = await sluice.verify({}, application);
+  const verified = await sluice.verify({ anonymous: "deny" }, application);
   assert.equal(verified.headers.get("X-Auth-Key"), made.data.id);
   const check = await sluice.checkLimits({ key: "login:ada", limit: 5, window_seconds: 60 }, application);
   assert(check.status === 200);
