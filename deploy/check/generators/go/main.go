@@ -31,7 +31,7 @@ func main() {
 	organization := answer(user.CreateOrganizationWithResponse(ctx, nil, made.CreateOrganizationJSONRequestBody{Name: "Lamps"})).JSON201
 	expiry := time.Now().Add(time.Hour)
 	key := answer(user.CreateKeyWithResponse(ctx, nil, made.CreateKeyJSONRequestBody{
-		Name: "k", OrganizationId: &organization.Id, Scopes: &[]string{"limits:check"}, ExpiresAt: &expiry,
+		Name: "k", OrganizationId: &organization.Id, Scopes: &[]string{"limits:check", "triggers:read"}, ExpiresAt: &expiry,
 	})).JSON201
 	expect(key.Environment == made.NewAPIKeyEnvironmentLive)
 	name := "renamed"
@@ -41,7 +41,7 @@ func main() {
 	expect(len(listed.Data) == 1 && listed.Data[0].Id == key.Id)
 
 	application := client("X-API-Key", key.Key)
-	verified := answer(application.VerifyWithResponse(ctx, &made.VerifyParams{Anonymous: new(made.VerifyParamsAnonymousDeny)})).HTTPResponse
+	verified := answer(application.VerifyWithResponse(ctx, &made.VerifyParams{Scope: &[]string{"triggers:read"}})).HTTPResponse
 	expect(verified.Header.Get("X-Auth-Key") == key.Id)
 	limit, window := 5, 60
 	check := answer(application.CheckLimitsWithResponse(ctx, nil, made.LimitCheck{Key: "login:ada", Limit: &limit, WindowSeconds: &window})).JSON200

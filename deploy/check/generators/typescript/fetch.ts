@@ -16,12 +16,12 @@ async function main() {
   assert.equal(me.user?.id, registered.user.id);
 
   const organization = expect(await user.POST("/api/v1/organizations", { body: { name: "Lamps" } }));
-  const made = expect(await user.POST("/api/v1/api-keys", { body: { name: "k", organization_id: organization.id, scopes: ["limits:check"] } }));
+  const made = expect(await user.POST("/api/v1/api-keys", { body: { name: "k", organization_id: organization.id, scopes: ["limits:check", "triggers:read"] } }));
   const listed = expect(await user.GET("/api/v1/api-keys", { params: { query: { organization_id: organization.id } } }));
   assert.deepEqual(listed.data.map((key) => key.id), [made.id]);
 
   const application = client({ "X-API-Key": made.key });
-  const verified = await application.GET("/api/v1/auth/verify", { params: { query: { anonymous: "deny" } } });
+  const verified = await application.GET("/api/v1/auth/verify", { params: { query: { scope: ["triggers:read"] } } });
   assert.equal(verified.response.headers.get("X-Auth-Key"), made.id);
   const check = expect(await application.POST("/api/v1/limits/check", { body: { key: "login:ada", limit: 5, window_seconds: 60 } }));
   assert.deepEqual([check.allowed, check.remaining], [true, 4]);

@@ -18,12 +18,12 @@ async function main() {
   assert.equal(me.user?.id, registered.user.id);
 
   const organization = expect(await sluice.createOrganization({ client: user, body: { name: "Lamps" } }));
-  const made = expect(await sluice.createKey({ client: user, body: { name: "k", organization_id: organization.id, scopes: ["limits:check"] } }));
+  const made = expect(await sluice.createKey({ client: user, body: { name: "k", organization_id: organization.id, scopes: ["limits:check", "triggers:read"] } }));
   const listed = expect(await sluice.listKeys({ client: user, query: { organization_id: organization.id } }));
   assert.deepEqual(listed.data.map((key) => key.id), [made.id]);
 
   const application = client(made.key);
-  const verified = await sluice.verify({ client: application, query: { anonymous: "deny" } });
+  const verified = await sluice.verify({ client: application, query: { scope: ["triggers:read"] } });
   assert.equal(verified.response?.headers.get("X-Auth-Key"), made.id);
   const check = expect(await sluice.checkLimits({ client: application, body: { key: "login:ada", limit: 5, window_seconds: 60 } }));
   assert.deepEqual([check.allowed, check.remaining], [true, 4]);

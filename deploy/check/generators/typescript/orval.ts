@@ -19,14 +19,14 @@ async function main() {
   const organization = await sluice.createOrganization({ name: "Lamps" }, user);
   assert(organization.status === 201);
   const organization_id = organization.data.id;
-  const made = await sluice.createKey({ name: "k", organization_id, scopes: ["limits:check"] }, user);
+  const made = await sluice.createKey({ name: "k", organization_id, scopes: ["limits:check", "triggers:read"] }, user);
   assert(made.status === 201);
   const listed = await sluice.listKeys({ organization_id }, user);
   assert(listed.status === 200);
   assert.deepEqual(listed.data.data.map((key) => key.id), [made.data.id]);
 
   const application = { headers: { "X-API-Key": made.data.key } };
-  const verified = await sluice.verify({ anonymous: "deny" }, application);
+  const verified = await sluice.verify({ scope: ["triggers:read"] }, application);
   assert.equal(verified.headers.get("X-Auth-Key"), made.data.id);
   const check = await sluice.checkLimits({ key: "login:ada", limit: 5, window_seconds: 60 }, application);
   assert(check.status === 200);
