@@ -105,7 +105,8 @@ func TestApplications_PageOnAnotherOrigin_Long(t *testing.T) {
 		ports := strings.NewReplacer("127.0.0.1:8080", harness.LoopbackAt(c.Port), "127.0.0.1:7100", harness.LoopbackAt(peer), "127.0.0.1:7101", harness.LoopbackAt(peer+1),
 			"http://127.0.0.1:9000", upstream)
 		released := ports.Replace(string(harness.ReadFile(t, "testdata/init-0.10.0.toml")))
-		harness.WriteExample(t, filepath.Join(c.Dir, "node.toml"), fmt.Sprintf("%s\n[admin]\nlisten = %q\n", released, harness.LoopbackAt(peer+2)))
+		const upgradeStep = "[cors]\nforward_preflights = true\n"
+		harness.WriteExample(t, filepath.Join(c.Dir, "node.toml"), fmt.Sprintf("%s\n%s[admin]\nlisten = %q\n", released, upgradeStep, harness.LoopbackAt(peer+2)))
 		c.StartFolder(t, c.Dir)
 		c.WaitReadyz(t, 1, 3*harness.ReadyWithin)
 		visit(t, c, "/with-cors", "orders")

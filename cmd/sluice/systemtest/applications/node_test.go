@@ -88,7 +88,7 @@ func TestApplications_MCPSubscriptions_Long(t *testing.T) {
 	settings := func(scopes string) string {
 		return fmt.Sprintf(`
 scopes.resources = ["mcp"]
-routes = [{ name = "mcp", path = "/mcp", upstream = %q, timeout = "90s", rules = [{ methods = ["*"], scopes = [%s] }] }]
+routes = [{ name = "mcp", path = "/mcp", upstream = %q, timeout = "90s", rules = [{ methods = ["POST"], scopes = [%s] }] }]
 limits.policies = [
   { name = "calls", by = ["owner"], routes = ["mcp"], limit = 10_000, window = "month", cost_fields = ["result._meta.cost"], cost_default = 50 },
   { name = "slots", by = ["owner"], routes = ["mcp"], limit = 1, algorithm = "slots" },

@@ -220,7 +220,7 @@ func TestOIDCProvider_Long(t *testing.T) {
 	p.post("/token/revocation", url.Values{"token": {plain.Field(t, "access_token")}})
 	p.await("a revoked token ends", plain.Field(t, "access_token"), 401, "not active")
 
-	apply(`audience = ["api", "web"], require = { typ = "at+jwt", sub = "ad*" }`)
+	apply(`audience = ["api", "web"], routes = ["*"], require = { typ = "at+jwt", sub = "ad*" }`)
 	p.await("an ID token is not declared as an access token", plain.Field(t, "id_token"), 401, "typ must be at+jwt")
 	p.want("another subject", p.post("/token", url.Values{"grant_type": {"client_credentials"}, "resource": {"urn:api:ES256"}}).Field(t, "access_token"), 401, "sub claim")
 

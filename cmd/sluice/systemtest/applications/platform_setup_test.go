@@ -28,6 +28,7 @@ type platform struct {
 	*harness.Protected
 	customers, staff *oidcProvider // the staff's provider also stands in for CI
 	entrances        []string      // three URLs that clients call: each node's, or always nginx's
+	proxied          bool
 }
 
 // onPlatforms runs test at the gateway, and behind nginx's forward auth. Each way has its own nodes and providers.
@@ -38,6 +39,7 @@ func onPlatforms(t *testing.T, application *harness.App, test func(*testing.T, *
 		const location = "location / {\n"
 		site := edited(t, harness.ManualSite(t), location, location+harness.ReadPage(t, issuersGuide).Blocks("nginx")[0].Text)
 		p.entrances = slices.Repeat([]string{harness.StartSite(t, p.Protected, site)}, 3)
+		p.proxied = true
 		test(t, p)
 	})
 }

@@ -65,6 +65,9 @@ func (p *platform) try(t *testing.T, v platformVisit) error {
 	r.Method, r.Path, _ = strings.Cut(v.call, " ")
 	if name, value, ok := strings.Cut(v.sends, ": "); ok {
 		r.Header[name] = value
+		if p.proxied && name == "X-Auth-Tenant" { // a proxy might pass it on, and only the gateway can remove it
+			v.want, v.gets = "400 malformed_request", ""
+		}
 	}
 	from := cmp.Or(v.from, strings.Replace(harness.NewAddress(), "198.", "127.", 1))
 	for _, url := range p.entrances {

@@ -67,6 +67,10 @@ self_service = ["*"]
 [auth]
 registration = "open"
 max_staleness = "%[8]s"
+[[routes]]
+name = "open"
+path = "/open"
+rules = [{ methods = ["GET"], anonymous = true }]
 `
 
 // cluster is the nodes of a test, by the number of their machine, from 1.

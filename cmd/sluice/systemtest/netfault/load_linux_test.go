@@ -306,7 +306,8 @@ func recent(rng *rand.Rand, n int, mean float64) int {
 
 // ask sends one request under a limit, and reports whether it was admitted.
 func (l *load) ask(limit *loadLimit, b loadBucket, cost int64, to target) bool {
-	r := request{method: http.MethodPost, path: "/api/v1/auth/verify?scope=triggers:read", key: b.key.secret, address: b.address}
+	r := forwardAuth(b.key.secret, b.address)
+	r.method = http.MethodPost
 	verdict := struct{ Allowed bool }{true}
 	var out any
 	if limit.door == namedCheck || limit.door == openCheck {

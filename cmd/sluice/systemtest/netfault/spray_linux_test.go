@@ -179,7 +179,15 @@ func (b *bucket) check() request {
 	if address == "" {
 		address = newAddress()
 	}
-	return request{path: "/api/v1/auth/verify?scope=triggers:read", key: b.key, address: address}
+	return forwardAuth(b.key, address)
+}
+
+// forwardAuth is a proxy's check of a key. Without a key it is about the open route, because a visitor passes no other check.
+func forwardAuth(key, address string) request {
+	if key == "" {
+		return request{path: "/api/v1/auth/verify", address: address, header: map[string]string{"X-Forwarded-Method": "GET", "X-Forwarded-Uri": "/open"}}
+	}
+	return request{path: "/api/v1/auth/verify?scope=triggers:read", key: key, address: address}
 }
 
 // answer is one answered request of a spray.
