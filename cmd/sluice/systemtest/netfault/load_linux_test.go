@@ -306,14 +306,12 @@ func recent(rng *rand.Rand, n int, mean float64) int {
 
 // ask sends one request under a limit, and reports whether it was admitted.
 func (l *load) ask(limit *loadLimit, b loadBucket, cost int64, to target) bool {
-	r := forwardAuth(b.key.secret, b.address)
+	r := forwardAuth(b.key.secret, b.address, cost)
 	r.method = http.MethodPost
 	verdict := struct{ Allowed bool }{true}
 	var out any
 	if limit.door == namedCheck || limit.door == openCheck {
 		r.path, r.body, out = "/api/v1/limits/check", limit.check(b, cost), &verdict
-	} else if cost > 1 {
-		r.path += fmt.Sprint("&cost=", cost)
 	}
 	seen, index := checker.Request{Node: to.name, Limit: limit.Name, Bucket: b.number, Cost: cost, Key: b.key.id}, 0
 	l.record(func(h *checker.History) {

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"net/url"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -179,15 +180,22 @@ func (b *bucket) check() request {
 	if address == "" {
 		address = newAddress()
 	}
-	return forwardAuth(b.key, address)
+	return forwardAuth(b.key, address, 1)
 }
 
 // forwardAuth is a proxy's check of a key. Without a key it is about the open route, because a visitor passes no other check.
-func forwardAuth(key, address string) request {
+func forwardAuth(key, address string, cost int64) request {
+	r, query := request{key: key, address: address}, url.Values{}
 	if key == "" {
-		return request{path: "/api/v1/auth/verify", address: address, header: map[string]string{"X-Forwarded-Method": "GET", "X-Forwarded-Uri": "/open"}}
+		r.header = map[string]string{"X-Forwarded-Method": "GET", "X-Forwarded-Uri": "/open"}
+	} else {
+		query.Set("scope", "triggers:read")
 	}
-	return request{path: "/api/v1/auth/verify?scope=triggers:read", key: key, address: address}
+	if cost > 1 {
+		query.Set("cost", fmt.Sprint(cost))
+	}
+	r.path = "/api/v1/auth/verify?" + query.Encode()
+	return r
 }
 
 // answer is one answered request of a spray.
