@@ -1,13 +1,17 @@
 package local
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"regexp"
 	"strconv"
+
+	"sluice/bench/apiclient"
 )
 
 // How far a node's other ports lie above that for clients in `sluice dev`.
@@ -73,12 +77,36 @@ func (c *Cluster) metric(ctx context.Context, i int, name string) (float64, erro
 	return value, nil
 }
 
-// ReadAdmin returns what the admin listener at address serves at path. Any status but 200 is an error.
+// ReadAdmin returns what the admin listener at address serves at path. Any status but 2xx is an error.
 func ReadAdmin(ctx context.Context, address, path string) ([]byte, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+path, nil)
+	return callAdmin(ctx, http.MethodGet, address, path, nil)
+}
+
+// Operator calls the first node's admin listener. A load needs it for accounts that a check admits.
+func (c *Cluster) Operator() apiclient.Operator {
+	address := c.Admin(0)
+	return apiclient.Operator{
+		Name: address,
+		Get:  func(ctx context.Context, path string) ([]byte, error) { return ReadAdmin(ctx, address, path) },
+		Post: func(ctx context.Context, path string, in, out any) error {
+			body, err := json.Marshal(in)
+			if err != nil {
+				return err
+			}
+			if body, err = callAdmin(ctx, http.MethodPost, address, path, body); err != nil || out == nil {
+				return err
+			}
+			return json.Unmarshal(body, out)
+		},
+	}
+}
+
+func callAdmin(ctx context.Context, method, address, path string, body []byte) ([]byte, error) {
+	request, err := http.NewRequestWithContext(ctx, method, "http://"+address+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
+	request.Header.Set("Content-Type", "application/json")
 	request.Header.Set(operatorHeader, "1")
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: requestTimeout}
 	answer, err := client.Do(request)
@@ -86,7 +114,7 @@ func ReadAdmin(ctx context.Context, address, path string) ([]byte, error) {
 		return nil, err
 	}
 	defer answer.Body.Close()
-	if answer.StatusCode != http.StatusOK {
+	if answer.StatusCode/100 != 2 {
 		return nil, fmt.Errorf("%s returns %s", path, answer.Status)
 	}
 	return io.ReadAll(answer.Body)

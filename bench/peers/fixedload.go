@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -83,7 +84,7 @@ func (p *plan) measureHalfLoad(ctx context.Context, rows []row, servers []*serve
 	rate := slowest / 2
 	peers, err := p.takeTurns(ctx, rows[0].Name+", at half load", servers, func(s *server) (compare.PeerRound, error) {
 		load := p.fixedLoad(s.targets, rate)
-		load.Warmup = cmpOr(p.warmup, -1)
+		load.Warmup = cmp.Or(p.warmup, -1)
 		return sendFixed(ctx, load)
 	})
 	if err != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -350,8 +351,12 @@ func (p *plan) measure(ctx context.Context, s *server) (compare.PeerRound, repor
 	}
 	var first, last local.Usage
 	var ownFirst, ownLast time.Duration
+	var operators []load.Operator
+	if c := cmp.Or(s.behind, s).cluster; c != nil {
+		operators = append(operators, c.Operator())
+	}
 	measured, err := load.Load{
-		Targets: s.targets, Scenario: p.scenario, Duration: p.duration, Warmup: cmpOr(p.warmup, -1), Concurrency: p.concurrency, Keys: p.keys,
+		Operators: operators, Targets: s.targets, Scenario: p.scenario, Duration: p.duration, Warmup: cmp.Or(p.warmup, -1), Concurrency: p.concurrency, Keys: p.keys,
 		Distribution: p.distribution, Limit: p.limit, Window: p.window, APIKeys: s.keys, Token: s.token, Check: s.check, Nodes: len(s.targets), Addresses: p.flood,
 		Progress: func(done load.Progress) {
 			switch {
@@ -373,11 +378,4 @@ func (p *plan) measure(ctx context.Context, s *server) (compare.PeerRound, repor
 		Throughput: f.Throughput, P50Micros: f.Typical().P50Micros, P99Micros: f.Typical().P99Micros, Admitted: f.Admitted, Refused: f.Refused, Failed: f.Failed,
 		ServerMicros: each(last.CPU - first.CPU), ClientMicros: each(ownLast - ownFirst),
 	}, measured.Provenance.Cluster, nil
-}
-
-func cmpOr(d, otherwise time.Duration) time.Duration {
-	if d == 0 {
-		return otherwise
-	}
-	return d
 }

@@ -11,7 +11,11 @@ import (
 	"strconv"
 	"strings"
 
+	"sluice/bench/apiclient"
 	"sluice/bench/compare"
+	"sluice/bench/fixture"
+	"sluice/bench/local"
+	"sluice/bench/option"
 )
 
 // measureRows fills in rows that have the same load. All their servers take turns in the same rounds.
@@ -108,12 +112,29 @@ func (p *plan) startFor(ctx context.Context, r *row, start starter, dir string) 
 		s.token = strings.Repeat("e30", 140) // as long as a real one
 	}
 	if s.load == nil && len(s.keys) == 0 && r.scenario != "verify-jwt" && r.addresses == 0 {
-		if s.keys, err = makeKeys(ctx, s.api(), p); err != nil {
+		if s.keys, err = makeKeys(ctx, cmp.Or(s.behind, s).cluster, p); err != nil {
 			s.stopAll()
 			return nil, fmt.Errorf("make keys: %w", err)
 		}
 	}
 	return s, nil
+}
+
+// makeKeys makes API keys of a new account. They end with the cluster.
+func makeKeys(ctx context.Context, c *local.Cluster, p *plan) (secrets []string, err error) {
+	f := fixture.New(apiclient.New(c.URLs[0], apiclient.Trust{}, option.DefaultTimeout, func(string) {}), []apiclient.Operator{c.Operator()})
+	if err := f.Open(ctx, "", ""); err != nil {
+		return nil, err
+	}
+	spec := fixture.KeySpec{Name: "peers", Scopes: []string{"events:read"}, Limit: fixture.Limit{Limit: p.limit, Window: p.window}}
+	if p.scenario == "limits-check" {
+		spec.Limit = fixture.Highest // the checks' own limit is asked about
+	}
+	keys, err := f.NewKeys(ctx, spec, p.keys)
+	for _, key := range keys {
+		secrets = append(secrets, key.Secret)
+	}
+	return secrets, err
 }
 
 // addressesSeen estimates how many different addresses the subject saw. They are drawn evenly, and each round has its own.

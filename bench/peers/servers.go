@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -217,8 +216,6 @@ func startCluster(ctx context.Context, p *plan, dir string, nodes int, variables
 	return startConfigured(ctx, p, dir, local.ClusterConfig{Nodes: nodes, Keys: p.keys, Variables: variables})
 }
 
-const roomVariable = "SLUICE_AUTH__MAX_ACCOUNT_BYTES"
-
 // startConfigured completes cfg from the plan, and starts that cluster.
 func startConfigured(ctx context.Context, p *plan, dir string, cfg local.ClusterConfig) (*server, error) {
 	program, err := sluiceProgram(ctx, p, dir)
@@ -227,13 +224,9 @@ func startConfigured(ctx context.Context, p *plan, dir string, cfg local.Cluster
 	}
 	cfg.Program, cfg.Dir, cfg.Variables = program, filepath.Join(dir, "dev"), append(os.Environ(), cfg.Variables...)
 	if p.scenario == createKey { // a round creates more keys than an account has room for
-		cfg.Variables = append(cfg.Variables, roomVariable+"=1000000000000")
+		cfg.Variables = append(cfg.Variables, "SLUICE_AUTH__MAX_ACCOUNT_BYTES=1000000000000")
 	}
 	c, err := local.StartCluster(ctx, cfg)
-	if err != nil && strings.Contains(err.Error(), roomVariable+": unknown variable") { // releases up to 0.5.0 do not bound accounts
-		cfg.Variables = slices.DeleteFunc(cfg.Variables, func(v string) bool { return strings.HasPrefix(v, roomVariable) })
-		c, err = local.StartCluster(ctx, cfg)
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -1,26 +1,21 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"math"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"text/tabwriter"
-	"time"
 
 	"sluice/bench/compare"
 	"sluice/bench/local"
-	"sluice/bench/option"
 	"sluice/bench/report"
 )
 
@@ -227,71 +222,12 @@ func (p *plan) measureGroup(ctx context.Context, rows []row, home string) error 
 	return err
 }
 
-// api is where a server makes keys.
-func (s *server) api() string {
-	if s.behind != nil {
-		return s.behind.api()
-	}
-	return s.targets[0]
-}
-
 // stopAll ends a server and what is behind it.
 func (s *server) stopAll() {
 	s.stop()
 	if s.behind != nil {
 		s.behind.stopAll()
 	}
-}
-
-// makeKeys makes API keys of a new account, through the API alone. They end with the cluster.
-func makeKeys(ctx context.Context, base string, p *plan) ([]string, error) {
-	post := func(path, token string, body, answer any) error {
-		data, err := json.Marshal(body)
-		if err != nil {
-			return fmt.Errorf("encode a request: %w", err)
-		}
-		req, err := http.NewRequestWithContext(ctx, http.MethodPost, base+path, bytes.NewReader(data))
-		if err != nil {
-			return fmt.Errorf("ask %s: %w", path, err)
-		}
-		req.Header.Set("Content-Type", "application/json")
-		if token != "" {
-			req.Header.Set("Authorization", "Bearer "+token)
-		}
-		resp, err := (&http.Client{Timeout: 10 * time.Second}).Do(req)
-		if err != nil {
-			return fmt.Errorf("ask %s: %w", path, err)
-		}
-		defer resp.Body.Close()
-		if resp.StatusCode != http.StatusCreated {
-			return fmt.Errorf("%s returns %s", path, resp.Status)
-		}
-		return json.NewDecoder(resp.Body).Decode(answer)
-	}
-	var account struct {
-		Token        string
-		Organization struct{ ID string }
-	}
-	name := "peers" + strings.ToLower(rand.Text()[:12])
-	if err := post("/api/v1/auth/register", "", map[string]string{"username": name, "email": name + "@bench.example", "password": rand.Text()}, &account); err != nil {
-		return nil, err
-	}
-	limit, window := p.limit, p.window
-	if p.scenario == "limits-check" {
-		limit, window = option.MaxLimit, 1 // the checks' own limit is asked about
-	}
-	keys := make([]string, p.keys)
-	for i := range keys {
-		var made struct{ Key string }
-		if err := post("/api/v1/api-keys", account.Token, map[string]any{
-			"name": "peers", "organization_id": account.Organization.ID, "scopes": []string{"events:read", "limits:check"}, "environment": "test",
-			"rate_limit": map[string]int64{"limit": limit, "window_seconds": window},
-		}, &made); err != nil {
-			return nil, err
-		}
-		keys[i] = made.Key
-	}
-	return keys, nil
 }
 
 // nginx asks another server about every request first, over connections that are kept.

@@ -123,7 +123,7 @@ func (is *issuer) sluice(load tokenLoad) starter {
 			return nil, err
 		}
 		g, err := startTokenGateway(ctx, p, dir, func(version int) string {
-			return fmt.Sprintf("[[auth.issuers]]\nissuer = %q\njwks_url = %q\naudience = [%q, \"unused-%d\"]\n",
+			return fmt.Sprintf("[[auth.issuers]]\nissuer = %q\njwks_url = %q\naudience = [%q, \"unused-%d\"]\nroutes = [\"*\"]\n",
 				issuerName, "http://"+keysAt, audience, version)
 		})
 		if err != nil {
