@@ -1,7 +1,7 @@
-// A node from `sluice init` with two sign-in providers, "work" and "home". One stand-in for GitHub plays both.
+// A node from `sluice init` with two sign-in providers, "work" and "home". One stand-in for OpenID Connect plays both.
 
 import { execFile, spawn } from 'node:child_process';
-import { randomBytes } from 'node:crypto';
+import { generateKeyPairSync, randomBytes, sign } from 'node:crypto';
 import { once } from 'node:events';
 import { appendFileSync, mkdtempSync, rmSync } from 'node:fs';
 import { createServer } from 'node:http';
@@ -29,43 +29,53 @@ async function freeAddresses(count) {
 
 /** Returns a provider whose page has a link for each person. @param {Record<string, string>} emails by name */
 function newProvider(emails) {
-  /** The name behind each code. A code also serves as the access token. @type {Map<string, string>} */
-  const names = new Map();
+  const { publicKey, privateKey } = generateKeyPairSync('ed25519');
+  /** The person and the nonce behind each code. @type {Map<string, {name: string, nonce: string | null}>} */
+  const choices = new Map();
 
   /** @param {string} name @param {URLSearchParams} query */
   function choice(name, query) {
     const code = randomBytes(1200).toString('hex'); // as long as those of Entra ID
-    names.set(code, name);
+    choices.set(code, { name, nonce: query.get('nonce') });
     return `<p><a href="${query.get('redirect_uri')}?state=${query.get('state')}&amp;code=${code}">${name}</a>`;
   }
 
+  /** @param {string} iss @param {string} code */
+  function tokens(iss, code) {
+    const { name, nonce } = choices.get(code);
+    const [iat, sub] = [Math.floor(Date.now() / 1000), String(Object.keys(emails).indexOf(name) + 1)];
+    const claims = { iss, aud: 'sluice', sub, iat, exp: iat + 600, nonce, preferred_username: name, email: emails[name], email_verified: true };
+    const signed = [{ alg: 'EdDSA', kid: 'only' }, claims].map((part) => Buffer.from(JSON.stringify(part)).toString('base64url')).join('.');
+    return { access_token: code, token_type: 'bearer', id_token: `${signed}.${sign(null, Buffer.from(signed), privateKey).toString('base64url')}` };
+  }
+
   return createServer(async (request, response) => {
-    const { pathname, searchParams } = new URL(request.url, 'http://127.0.0.1');
+    const { origin, pathname, searchParams } = new URL(request.url, `http://${request.headers.host}`);
+    const [, provider, endpoint] = pathname.split('/');
+    const issuer = `${origin}/${provider}`;
     response.setHeader('Connection', 'close');
-    if (pathname === '/authorize') {
-      const choices = Object.keys(emails).map((name) => choice(name, searchParams));
-      response.setHeader('Content-Type', 'text/html').end(choices.join(''));
+    if (endpoint === 'authorize') {
+      response.setHeader('Content-Type', 'text/html').end(Object.keys(emails).map((name) => choice(name, searchParams)).join(''));
       return;
     }
-    const name = names.get(request.headers.authorization?.replace('Bearer ', ''));
     const answers = {
-      '/token': { access_token: new URLSearchParams(await text(request)).get('code'), token_type: 'bearer' },
-      '/user': { id: Object.keys(emails).indexOf(name) + 1, login: name },
-      '/user/emails': [{ email: emails[name], primary: true, verified: true }],
+      '.well-known': () => ({
+        issuer, authorization_endpoint: `${issuer}/authorize`, token_endpoint: `${issuer}/token`, jwks_uri: `${issuer}/keys`,
+        id_token_signing_alg_values_supported: ['EdDSA'],
+      }),
+      keys: () => ({ keys: [{ ...publicKey.export({ format: 'jwk' }), kid: 'only', alg: 'EdDSA' }] }),
+      token: async () => tokens(issuer, new URLSearchParams(await text(request)).get('code')),
     };
-    response.setHeader('Content-Type', 'application/json').end(JSON.stringify(answers[pathname] ?? {}));
+    response.setHeader('Content-Type', 'application/json').end(JSON.stringify((await answers[endpoint]?.()) ?? {}));
   });
 }
 
 /** @param {string} name @param {string} url */
 const providerSettings = (name, url) => `
 [oauth.providers.${name}]
-kind = "github"
+issuer = "${url}/${name}"
 client_id = "sluice"
 client_secret = "secret"
-auth_url = "${url}/authorize"
-token_url = "${url}/token"
-userinfo_url = "${url}/user"
 `;
 
 /** @param {boolean} passwords the value of auth.passwords @param {Record<string, string>} emails of the people at the providers */

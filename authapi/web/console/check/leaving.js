@@ -151,7 +151,8 @@ const steps = {
     await operator.send('Disable');
     await operator.see('a member can get in again');
     await operator.press('Done');
-    assert.equal(await statusOf(key), 403);
+    const status = async () => (await call('GET', 'auth/me', key)).status; // without a plan, she passes no check
+    assert.equal(await status(), 403);
 
     const dora = await Visitor.open(browser, `${cluster.users[0]}/console/`);
     await dora.fill({ 'User name or e-mail': 'dora', Password: password });
@@ -165,7 +166,7 @@ const steps = {
     assert.deepEqual(dora.faults, []);
 
     await operator.change('Enable');
-    assert.equal(await statusOf(key), 200);
+    assert.equal(await status(), 200);
   },
 };
 

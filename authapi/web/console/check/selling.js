@@ -207,7 +207,7 @@ async function refund(visitor, id) {
   await visitor.see('It took 100 from “pay_2”');
   await visitor.change('Refund: pay_2', {});
   await visitor.figure('Remaining', '960');
-  assert.deepEqual((await balanceOf(id)).grants.map((/** @type {Schemas['Grant']} */ g) => g.expires_at), [null, null]);
+  assert.deepEqual((await balanceOf(id)).grants.map((/** @type {Schemas['Grant']} */ g) => g.reference), ['pay_1']);
   await visitor.inspect('selling-refund');
 }
 

@@ -60,6 +60,10 @@ export function supportSteps(walk) {
       await cluster.shell('sluice settings apply plans.toml --yes --prune');
       const { token } = await call('POST', 'auth/register', '', { username: 'support', email: 'support@example.com', password });
       const { id } = await call('POST', 'organizations', token, { name: 'Shop' });
+      await operator.visit('Organizations');
+      await operator.press('Shop');
+      await operator.change('Make a seller');
+      assert.match(await operator.acknowledge(), /can name any owner/);
       const keyOf = (owner) => call('POST', 'api-keys', token, { name: 'Production', organization_id: id, owner, scopes: ['events:read'], metadata: { city: `Town of ${owner}` } });
       [key, namesakesKey] = await Promise.all([customer, 'support'].map(keyOf));
       await call('PATCH', `organizations/${id}/owners/${encodeURIComponent(customer)}`, token, { name: company });
@@ -70,9 +74,6 @@ export function supportSteps(walk) {
       await support.fill({ 'User name or e-mail': 'support', Password: password });
       await support.send('Sign in');
       await support.row('Busiest keys', 'Production', key.prefix, company).waitFor();
-      await operator.visit('Organizations');
-      await operator.press('Shop');
-      await operator.change('Make a seller');
       for (const [page, search, count] of [['Keys', 'town of CUS_', '1 key'], ['Owners', 'acm', '1 owner']]) {
         await support.visit(page);
         await support.fill({ Search: search });

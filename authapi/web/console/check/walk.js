@@ -40,7 +40,8 @@ async function takeSecret(visitor, name = 'Key') {
 }
 
 /** A service's own limit runs out, and the operator finds it by the service's key for it. */
-async function refusedCheck(secret) {
+async function refusedCheck() {
+  const { key: secret } = JSON.parse(await cluster.shell('sluice key create service --scope limits:check --output json'));
   const body = JSON.stringify({ key: 'cart:7', limit: 2, window_seconds: 86400 });
   const call = { method: 'POST', headers: { 'X-API-Key': secret, 'Content-Type': 'application/json' }, body };
   await until('a refused check', async () => (await (await fetch(`${cluster.users[1]}/api/v1/limits/check`, call)).json()).allowed === false);
@@ -126,9 +127,10 @@ const steps = {
   },
 
   async 'makes a key, whose curl line works'() {
+    await cluster.shell('sluice org set-seller ada --yes'); // only a seller's keys name owners
     await ada.visit('Keys');
     await ada.see('No keys yet');
-    await ada.begin('New key', { Name: markup, Owner: 'cus_1', Scopes: 'triggers:read limits:check', 'Own limit': '12', Per: 'hour' });
+    await ada.begin('New key', { Name: markup, Owner: 'cus_1', Scopes: 'triggers:read', 'Own limit': '12', Per: 'hour' });
     await ada.front.locator('summary').press('Enter');
     await ada.fill({ Metadata: `note=${markup}` });
     await ada.inspect('key-new');
@@ -229,7 +231,7 @@ const steps = {
     const next = await takeSecret(ada);
     await answers(next, 200);
     await answers(key, 200);
-    await refusedCheck(next);
+    await refusedCheck();
     for (const [action, status] of [['Disable', 401], ['Enable', 200], ['Revoke', 401]]) {
       await ada.change(action);
       await answers(next, status);
@@ -249,6 +251,7 @@ const steps = {
       assert.deepEqual([events[0], events.at(-1)], ['api_key.revoked', 'api_key.created']);
     }
     await operator.inspect('audit');
+    await cluster.shell('sluice org set-seller ada --off --yes'); // the later steps rely on there being one seller
   },
 
   async 'a session is renewed without a word'() {
@@ -282,16 +285,18 @@ const steps = {
     await ada.change('New organization', { Name: markup }, 'Create');
     await ada.press(markup);
     await ada.change('Add member', { 'User name or e-mail': 'bob', Role: 'viewer' }, 'Add');
-    await ada.row('Members', 'bob', 'viewer').waitFor();
+    await ada.row('Invitations', 'bob', 'viewer').waitFor();
     await ada.inspect('organization');
 
-    const bob = await open(ada.page.url());
+    const bob = await open(`${cluster.users[1]}/console/#/organizations`);
     await bob.fill({ 'User name or e-mail': 'bob', Password: once });
     await bob.send('Sign in');
     await bob.see('Choose a new one');
     assert.doesNotMatch(await bob.front.innerText(), /new_password/);
     await bob.fill({ 'New password': password });
     await bob.send('Sign in');
+    await bob.change(`Accept: ${markup}`, {}, 'Accept');
+    await bob.page.goto(ada.page.url());
     await bob.control('Leave: bob').waitFor();
     assert.equal(await bob.control(/^(Keys|Audit|Add member|Rename|Delete|Remove|Change role)/).count(), 0);
     await operator.press('bob');
@@ -312,12 +317,12 @@ const steps = {
     await operator.press(markup);
     await operator.row('Members', 'ada').waitFor();
     await operator.page.getByRole('main').getByRole('link', { name: 'Keys' }).press('Enter');
-    await operator.begin('New key', { Name: markup, Owner: 'cus 2', 'Own limit': '7', Per: 'calendar month' });
+    await operator.begin('New key', { Name: markup, 'Own limit': '7', Per: 'calendar month' });
     const command = await operator.copy('The same in a shell');
     await cluster.shell(command);
     await operator.send('Create key');
     await takeSecret(operator);
-    const rows = operator.page.locator('tbody tr', { hasText: markup }).filter({ hasText: /cus 2.*7 per calendar month/ });
+    const rows = operator.page.locator('tbody tr', { hasText: markup }).filter({ hasText: '7 per calendar month' });
     await rows.nth(1).waitFor();
   },
 
