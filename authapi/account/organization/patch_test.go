@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"sluice/authapi/apitest"
+	"sluice/raftfsm/state"
 )
 
 func TestUpdateKey_IfMatch(t *testing.T) {
@@ -51,6 +52,17 @@ func TestUpdateKey_IfMatch(t *testing.T) {
 	if writers.Wait(); won.Load() != 1 {
 		t.Errorf("%d writers succeeded with one ETag", won.Load())
 	}
+}
+
+func TestChanges_ConflictsKeepTheirCodes(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	p := e.Register()
+	key := e.KeyWith(p.Token, p.Org, object{})
+	e.Cluster.SetUnavailable(&state.Refusal{Code: state.CodeStorageLimit})
+	e.Want(e.Send("PATCH", "/api/v1/organizations/"+p.Org, p.Token, object{"metadata": object{"a": "b"}}), 409, state.CodeStorageLimit)
+	e.Cluster.SetUnavailable(&state.Refusal{Code: state.CodeChangeTooLarge})
+	e.Want(e.Send("DELETE", apitest.PathOf(key), p.Token, nil), 409, state.CodeChangeTooLarge)
 }
 
 func TestUpdateKey_MetadataPatch(t *testing.T) {

@@ -169,6 +169,16 @@ func TestOwner_ConcurrentChanges(t *testing.T) {
 	apitest.WantFields(t, s.call("GET", "acme", nil).Object(t), object{"anchor_day": 9.0, "time_zone": "Asia/Tokyo", "metadata": object{"a": "1", "b": "2"}})
 }
 
+func TestOwner_ConflictsKeepTheirCodes(t *testing.T) {
+	t.Parallel()
+	s := openShop(t)
+	s.call("PATCH", "acme", object{"name": "Acme"})
+	s.Cluster.SetUnavailable(&state.Refusal{Code: state.CodeOwnerLimit})
+	s.Want(s.call("PATCH", "bolt", object{"name": "Bolt"}), 409, state.CodeOwnerLimit)
+	s.Cluster.SetUnavailable(&state.Refusal{Code: state.CodeChangeTooLarge})
+	s.Want(s.call("DELETE", "acme", nil), 409, state.CodeChangeTooLarge)
+}
+
 func TestOwner_BadInput(t *testing.T) {
 	t.Parallel()
 	s := openShop(t)

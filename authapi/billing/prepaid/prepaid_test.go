@@ -199,8 +199,15 @@ func TestConflicts(t *testing.T) {
 	t.Parallel()
 	s := openShop(t, policy.ByOwner)
 	b, _ := s.funded("owner", "acme")
-	s.Cluster.SetUnavailable(&state.Refusal{Code: string(quota.NoRoom)})
+	refuse := func(code string) {
+		s.Cluster.SetOnPropose(func(state.Command) (bool, error) { return false, &state.Refusal{Code: code} })
+	}
+	refuse(string(quota.NoRoom))
 	apitest.WantFields(t, s.call("POST", b+"/holds", object{"amount": 1}, 409), object{"code": "balance_limit"})
+	apitest.WantFields(t, s.call("POST", "/balances", object{"policy": "credits", "owner": "bolt"}, 409), object{"code": "balance_limit"})
+	refuse(state.CodeStorageLimit)
+	apitest.WantFields(t, s.call("PATCH", b, object{"low_at": 1}, 409), object{"code": state.CodeStorageLimit})
+	apitest.WantFields(t, s.call("POST", b+"/clear", nil, 409), object{"code": state.CodeStorageLimit})
 }
 
 func TestBalance_RefillsAndExpiresWithTheClock(t *testing.T) {
