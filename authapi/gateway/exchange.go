@@ -248,14 +248,10 @@ func (x *exchange) send(c *edge.Call, out *outgoing) error {
 		if attempt == 0 && out.needsUsage {
 			x.askForUsage(c, out) // only now, so that max_requests bounds the bodies that are read ahead
 		}
-		err := x.try(out, u)
+		status, err := x.try(out, u)
 		now := x.gateway.cfg.Clock()
 		what := x.outcomeOf(err)
 		if what != outcomeAbandoned && !x.stale {
-			status := 0
-			if err == nil { // after a timeout, the connection may still be writing the response
-				status = out.response.status
-			}
 			u.streak.note(status, err, now)
 		}
 		if p.note(c, u, what, x.stale, x.sent, now) {
@@ -302,7 +298,7 @@ func (x *exchange) choose(c *edge.Call, now time.Time, tried uint64) (u *upstrea
 
 // try is one attempt. A server may close an idle connection at any time (RFC 9112, section 9.5). So a stale connection counts neither
 // against the upstream's health nor as a request that it has handled, and the request gets a new one without using up a retry.
-func (x *exchange) try(out *outgoing, u *upstream) error {
+func (x *exchange) try(out *outgoing, u *upstream) (status int, err error) {
 	endSpan := x.traceAttempt(out, u)
 	out.encode(u)
 	r := x.roundTrip(out, u, x.sends == 0)
@@ -313,13 +309,13 @@ func (x *exchange) try(out *outgoing, u *upstream) error {
 	if x.sent && !x.stale {
 		x.reached = true
 	}
-	if r.err != nil {
-		if cause := x.cancelled(); cause != nil {
-			r.err = cause // it says more than that a connection was closed
-		}
+	if r.err == nil { // after a timeout, the connection may still be writing the response
+		status = out.response.status
+	} else if cause := x.cancelled(); cause != nil {
+		r.err = cause // it says more than that a connection was closed
 	}
-	endSpan(out.response.status, r.err)
-	return r.err
+	endSpan(status, r.err)
+	return status, r.err
 }
 
 // repeatable reports whether the request may be sent again after a failure.
