@@ -51,8 +51,6 @@ type (
 	Leave = rule.Leave
 	// HandoffSummary describes a handoff: the list that tells a leaving node's heir what the node has spent.
 	HandoffSummary = roster.HandoffSummary
-	// Pledge is a node's promise, in the cluster's log, to use at most Pledge.Units of its share of a bucket in one window.
-	Pledge = rule.Pledge
 	// Isolation says what a node does while it is cut off from the cluster's log.
 	Isolation = rule.Isolation
 	// Transport carries packets to other nodes. It may lose, repeat and reorder them.
@@ -117,15 +115,13 @@ const (
 
 // The reasons for Undecided.
 const (
-	ReasonMark     = rule.ReasonMark     // the clock has passed the high-water mark, the time on disk up to which the node may act
-	ReasonRoster   = rule.ReasonRoster   // this node knows no roster for the window
-	ReasonHorizon  = rule.ReasonHorizon  // the window begins beyond the horizon, because the node does not receive the log
-	ReasonGone     = rule.ReasonGone     // the clock stepped back into a window whose counters may have been dropped
-	ReasonRoom     = rule.ReasonRoom     // the node has no room to count the request; if the tenant has filled its own room, it is Refused
-	ReasonOpenNext = rule.ReasonOpenNext // the next window begins beyond the horizon; only earlier versions report this reason
-	ReasonClosed   = rule.ReasonClosed   // the limiter is closed
-	ReasonLeft     = rule.ReasonLeft     // the node is leaving the cluster permanently
-	ReasonPledge   = rule.ReasonPledge   // the node has used what it pledged, and the log has not committed a higher pledge
+	ReasonMark    = rule.ReasonMark    // the clock has passed the high-water mark, the time on disk up to which the node may act
+	ReasonRoster  = rule.ReasonRoster  // this node knows no roster for the window
+	ReasonHorizon = rule.ReasonHorizon // the window begins beyond the horizon, because the node does not receive the log
+	ReasonGone    = rule.ReasonGone    // the clock stepped back into a window whose counters may have been dropped
+	ReasonRoom    = rule.ReasonRoom    // the node has no room to count the request; if the tenant has filled its own room, it is Refused
+	ReasonClosed  = rule.ReasonClosed  // the limiter is closed
+	ReasonLeft    = rule.ReasonLeft    // the node is leaving the cluster permanently
 )
 
 var (

@@ -12,7 +12,7 @@ import (
 	"sluice/limiter/quota"
 )
 
-// The algorithms without a window. Only the cluster's log keeps them, so their charges are refused until State.Quotas is true.
+// The algorithms without a window. Only the cluster's log keeps them, so their charges are refused without Config.ReadQuotas.
 //
 // Take only holds the cost of such a charge. Exactly one call of Settle or Refund must follow.
 const (
@@ -97,7 +97,7 @@ type OpenHold func(h *quota.Hold) (ok bool, err error)
 func (q *QuotaLog) TakeHold(charges []Charge, verdicts []Verdict, open OpenHold) (outcome Outcome, err error) {
 	l := q.limiter
 	if l.Quotas() == nil {
-		return Undecided, errors.New("the log keeps no holds yet")
+		return Undecided, errors.New("no log keeps the holds")
 	}
 	s := l.splits.Get().(*split)
 	defer l.splits.Put(s)

@@ -45,10 +45,6 @@ type Config struct {
 	CallDebit func(node string, d Debit) (Receipt, error)
 	// CallReturn is the same for [Limiter.ApplyReturn]. If it is nil, a node gives back only what it has spent itself.
 	CallReturn func(node string, r Return) (Returned, error)
-	// Pledges turns on pledges for calendar weeks, months and years. The node then announces in the cluster's log how much it
-	// will spend at most. If its machine is lost, the rest of its share can still be used. The caller must commit the results of
-	// [Limiter.NextPledges] to the log. The setting must be the same on all nodes and at every start.
-	Pledges bool
 	// Isolation says what the node does while it is cut off from the cluster's log. The default is Strict.
 	Isolation Isolation
 	// ServeInDoubt lets the node spend shares of a rate once more if they are lost or out of reach. Set it with Available.
@@ -66,7 +62,7 @@ type Config struct {
 	// not counted. 0 means DefaultGossipBytes.
 	GossipBytes int
 	// ReadQuotas returns the value of a key of package quota in the replicated state, or nil. If ReadQuotas is set, the cluster's log
-	// keeps the quotas from State.Quotas on. The caller must then call [QuotaLog.Applied] and run [QuotaLog.Sync] and [QuotaLog.ReportLedger].
+	// keeps the quotas. The caller must then call [QuotaLog.Applied] and run [QuotaLog.Sync] and [QuotaLog.ReportLedger].
 	ReadQuotas func(key []byte) ([]byte, error)
 	// OtherQuotas is as in allowance.Config.
 	OtherQuotas func(QuotaID) (int64, error)

@@ -31,10 +31,7 @@ func (l *Limiter) Spend(c Charge) Verdict {
 	}
 	c = rule.OfDebt(c)
 	*rule.TicketOf(&c) = rule.Ticket{} // this cost has paid no advance
-	if l.quotas.lockLedger([]Charge{c}) {
-		l.collector.Spend(c)
-		l.quotas.upgrade.deciding.RUnlock()
-	} else if !l.quotas.keeps(&c) {
+	if !l.quotas.keeps(&c) {
 		l.collector.Spend(c)
 	} else {
 		outcome, reason := l.quotas.node.Settle(l.instant(), &c, c.Cost)
@@ -84,12 +81,9 @@ func (l *Limiter) Settle(paid *Charge, cost int64) {
 		l.quotas.node.Settle(l.instant(), paid, cost)
 		return
 	}
-	switch {
-	case cost >= paid.Cost:
+	if cost >= paid.Cost {
 		cost -= paid.Cost
-	case rule.TicketOf(paid).Charged != 0 && l.quotas.keeps(paid):
-		return // the ledger took the advance, and has reported it to the log as spent
-	default:
+	} else {
 		l.Refund([]Charge{*paid})
 	}
 	if cost > 0 {
@@ -123,8 +117,8 @@ func (l *Limiter) debtLoop() {
 // goPay runs the payments of one tenant under one policy in a new goroutine. Close waits for it.
 func (l *Limiter) goPay(payments func()) {
 	l.done.Go(func() {
-		l.quotas.upgrade.collecting.RLock()
-		defer l.quotas.upgrade.collecting.RUnlock()
+		l.quotas.collecting.RLock()
+		defer l.quotas.collecting.RUnlock()
 		payments()
 	})
 }

@@ -19,10 +19,6 @@ func withTenants(t *testing.T, test func(t *testing.T, c *debtors)) {
 		time.Sleep(time.Until(time.UnixMilli(sim.TestStart)))
 		c := &debtors{t: t, dirs: [3]string{t.TempDir(), t.TempDir(), t.TempDir()}}
 		c.testCluster = openCluster(t, 3, c.configure)
-		c.state.Quotas = true
-		for i := range 3 {
-			c.node(i).SetState(c.state)
-		}
 		time.Sleep(time.Second)
 		test(t, c)
 	})
@@ -148,24 +144,6 @@ func TestDebt_WaitingPaymentHoldsUpNoOtherTenant(t *testing.T) {
 		if e, _ := l.Explain(charge.Bucket, charge.Rule); e.Debt != 0 {
 			t.Errorf("after one window, %d units are unpaid", e.Debt)
 		}
-	})
-}
-
-// Below level 5, a peer may be unable to read a note with a tenant.
-func TestDebt_NotesNameNoTenantBelowLevel5(t *testing.T) {
-	t.Parallel()
-	withDebtors(t, 10, func(t *testing.T, c *debtors) {
-		charge := c.charge(350)
-		charge.Tenant = quiet
-		c.node(0).Spend(charge)
-		synctest.Wait()
-		if debts := c.node(1).Debts(); len(debts) != 1 || debts[0].Tenant != 0 {
-			t.Errorf("the peer knows %+v, want one debt without a tenant", debts)
-		}
-		c.state.Quotas = true
-		c.node(0).SetState(c.state)
-		time.Sleep(2 * time.Second)
-		c.wantKnown("at level 5", charge)
 	})
 }
 

@@ -23,8 +23,6 @@
 //   - Token buckets under a new roster: [Limiter.TakeSpendSummary], [Limiter.SpendSummary], [Limiter.StoreSpendSummary], [MaxSpendSummary],
 //     [Limiter.Switch], [Limiter.Switched].
 //   - Quotas: [QuotaID], [QuotaOf], [Limiter.Quotas], [Limiter.QuotaLog], [QuotaLog].
-//   - Pledges: [Pledge], [Limiter.ResumePledges], [Limiter.NextPledges], [Limiter.Pledged], [Limiter.MayInherit],
-//     [Limiter.StorePledges].
 //   - Room: [Tenant], [TenantRoom], [Limiter.Crowding], [Limiter.Free].
 //   - Explanations: [Limiter.Explain], [Explanation], [CellView], [AskView], [PeerView], [Refusal], [Reason], [Milli], [Sum],
 //     [Total].
@@ -119,7 +117,7 @@ func Open(cfg Config) (*Limiter, error) {
 		l.clock = time.Now
 	}
 	lc := table.Config{
-		Self: cfg.NodeID, Inc: cfg.Incarnation, Available: cfg.Isolation == Available, Pledges: cfg.Pledges,
+		Self: cfg.NodeID, Inc: cfg.Incarnation, Available: cfg.Isolation == Available,
 		SkewMillis: cfg.MaxClockSkew.Milliseconds(), MaxBuckets: cfg.MaxBuckets, StartMono: l.instant().Mono,
 	}
 	if err := l.load(&lc); err != nil {
@@ -141,7 +139,7 @@ func Open(cfg Config) (*Limiter, error) {
 		l.left.Store(true)
 	}
 	err := errors.Join(l.collector.Debts.Open(cfg.Dir, cfg.MaxBuckets, cfg.Logger), l.loadHandoffs(), l.loadSummary(), l.quotas.open(l),
-		l.quotas.loadReported(), l.standIns.open(l), l.loadStamps(l.quotas.previousInc),
+		l.standIns.open(l), l.loadStamps(l.quotas.previousInc),
 		l.doubt.Counts.Open(cfg.Dir, cfg.MaxBuckets, l.instant().Millis), l.raiseHighWater())
 	if err != nil {
 		return nil, errors.Join(err, l.closeFiles())
@@ -181,14 +179,6 @@ func (l *Limiter) Bucket(policy string, rl Rule, subject []byte) BucketID {
 //
 // For a quota, Take waits if this node's allowance is too small: for one commit of the log, and at most for 1.5 s.
 func (l *Limiter) Take(charges []Charge, verdicts []Verdict) Outcome {
-	if l.quotas.lockLedger(charges) {
-		outcome := l.takeRates(charges, verdicts)
-		l.quotas.upgrade.deciding.RUnlock()
-		// If the log has taken over meanwhile, the request may have waited for a loan or a pledge that never came.
-		if outcome == Admitted || !l.quotas.active.Load() {
-			return outcome
-		}
-	}
 	if l.quotas.keepsAny(charges) {
 		outcome, _ := l.takeWithQuotas(charges, verdicts, true)
 		return outcome
@@ -271,10 +261,6 @@ var probe = table.Waiter{Probe: true}
 // enough spare units. In that case TryTake has neither charged anything nor asked for a loan, and the verdicts are meaningless.
 // The same applies if a quota needs a draw. The caller can then call Take to decide the request.
 func (l *Limiter) TryTake(charges []Charge, verdicts []Verdict) (outcome Outcome, wouldWait bool) {
-	if l.quotas.lockLedger(charges) {
-		defer l.quotas.upgrade.deciding.RUnlock()
-		return l.tryRates(charges, verdicts)
-	}
 	if l.quotas.keepsAny(charges) {
 		return l.takeWithQuotas(charges, verdicts, false)
 	}
@@ -336,9 +322,6 @@ func (l *Limiter) SetState(s State) {
 	l.ledger.SetState(s)
 	l.standIns.follow()
 	l.collector.SetState(&s)
-	if s.Quotas && l.quotas.node != nil {
-		l.quotas.upgrade.once.Do(l.quotas.begin)
-	}
 	if l.ledger.View.Load().Newest() != before {
 		l.ledger.ExpectPeers(l.instant().Mono)
 		l.wakeGossip()

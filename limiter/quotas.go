@@ -6,7 +6,6 @@ import (
 	"os"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"sluice/limiter/allowance"
@@ -37,10 +36,11 @@ type QuotaLog struct {
 	limiter *Limiter
 	node    *allowance.Node
 	file    *quotaFile
-	active  atomic.Bool   // true once the log keeps the quotas
 	wake    chan struct{} // wakes Sync
-	upgrade upgrade
 	lease   lease
+
+	// collecting is held for reading while the ledger pays debts, so that ReportLedger finds each unit either used or owed.
+	collecting sync.RWMutex
 
 	holdWatchers sync.Map // *holdWatcher by quota.HoldID
 
@@ -71,7 +71,8 @@ func (q *QuotaLog) open(l *Limiter) (err error) {
 		DrawWait: c.DrawWait, Allowance: c.Allowance, MaxAllowances: c.MaxAllowances, MaxQuotas: c.MaxQuotas, Available: c.Isolation == Available,
 		Lease: c.SlotLease, Journal: journal, Leaderless: c.Leaderless, OtherQuotas: c.OtherQuotas,
 	})
-	return nil
+	_, err = q.followUpgrade() // before any peer can ask for a loan
+	return err
 }
 
 func (q *QuotaLog) wakeSync() {
@@ -81,13 +82,8 @@ func (q *QuotaLog) wakeSync() {
 	}
 }
 
-// Quotas returns the part of the limiter that decides quotas. It returns nil while the ledger decides them.
-func (l *Limiter) Quotas() *allowance.Node {
-	if !l.quotas.active.Load() {
-		return nil
-	}
-	return l.quotas.node
-}
+// Quotas returns the part of the limiter that decides quotas. It returns nil without Config.ReadQuotas.
+func (l *Limiter) Quotas() *allowance.Node { return l.quotas.node }
 
 // AdmittedInDoubt returns the units that quotas have admitted without an allowance since Open, because the log did not answer.
 func (q *QuotaLog) AdmittedInDoubt() uint64 {
@@ -99,7 +95,7 @@ func (q *QuotaLog) AdmittedInDoubt() uint64 {
 
 // keeps reports whether the log keeps the charge's limit.
 func (q *QuotaLog) keeps(c *Charge) bool {
-	if c.Quota.IsZero() || !q.active.Load() {
+	if c.Quota.IsZero() || q.node == nil {
 		return false
 	}
 	if quota.Windowless(c.Quota) {
@@ -125,13 +121,13 @@ func (q *QuotaLog) Applied(changes []quota.Change) error {
 }
 
 // Explain returns this node's view of a quota. If rl.Window is 0, it uses the last limit that the node knows. The result is nil
-// if the node knows no limit, and while the ledger decides the quotas.
+// if the node knows no limit.
 func (q *QuotaLog) Explain(id QuotaID, bucket BucketID, rl Rule) *quota.View {
 	limit := rl.Limit
 	if rl.Window == 0 && !quota.Windowless(id) {
 		limit = -1
 	}
-	if q.limiter.Quotas() == nil || !quota.ValidLimit(id, max(limit, 0)) {
+	if q.node == nil || !quota.ValidLimit(id, max(limit, 0)) {
 		return nil
 	}
 	if v, ok := q.node.Explain(q.limiter.instant(), id, bucket, limit); ok {
@@ -148,7 +144,7 @@ func (q *QuotaLog) noteRefusal(t rule.Instant, c *Charge, why Reason) {
 	ledger.NoteRefusal(sh, c, t.Millis, why)
 }
 
-// Sync draws and reports this node's allowances until ctx ends. It begins once State.Quotas is true.
+// Sync draws and reports this node's allowances until ctx ends.
 //
 // propose must hand an encoded quota.Sync to the log, and return when this node has applied it or the attempt has failed. It should
 // pause after a failure, because it is called with the same bytes until they are applied.
@@ -156,11 +152,7 @@ func (q *QuotaLog) Sync(ctx context.Context, propose func(ctx context.Context, s
 	timer := stoppedTimer()
 	defer timer.Stop()
 	for ctx.Err() == nil {
-		var s *quota.Sync
-		if node := q.limiter.Quotas(); node != nil {
-			s = node.Next(q.limiter.instant())
-		}
-		wake := q.wake
+		s, wake := q.node.Next(q.limiter.instant()), q.wake
 		switch {
 		case s != nil:
 			timer.Reset(syncPause)
@@ -202,7 +194,7 @@ func underLoad(s *quota.Sync) bool {
 // Recount asks all nodes to report what they have spent of their allowances, and waits until this node has applied their
 // answers. It returns the error of ctx if ctx ends first.
 func (q *QuotaLog) Recount(ctx context.Context) error {
-	node := q.limiter.Quotas()
+	node := q.node
 	if node == nil {
 		return nil
 	}
@@ -218,7 +210,7 @@ func (q *QuotaLog) Recount(ctx context.Context) error {
 // nodes whose Holder.Counted is above mark have reported during the call. If ctx has ended or the node has no leader,
 // there may be others.
 func (q *QuotaLog) RecountSoon(ctx context.Context) (mark uint64) {
-	node := q.limiter.Quotas()
+	node := q.node
 	if node == nil {
 		return 0
 	}
@@ -242,7 +234,7 @@ func (q *QuotaLog) RecountSoon(ctx context.Context) (mark uint64) {
 // Drain returns this node's allowances, and waits until the log has them. Call it once the node takes no more requests. It
 // returns the error of ctx if ctx ends first.
 func (q *QuotaLog) Drain(ctx context.Context) error {
-	node := q.limiter.Quotas()
+	node := q.node
 	if node == nil {
 		return nil
 	}

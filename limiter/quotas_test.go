@@ -49,7 +49,7 @@ func openQuotaLog(t testing.TB, n int, change func(*Config)) *quotaLog {
 	for i := range n {
 		q.names, q.dirs = append(q.names, fmt.Sprint("node-", i)), append(q.dirs, t.TempDir())
 	}
-	q.state.Rosters[0].Nodes, q.state.Quotas = q.names, true
+	q.state.Rosters[0].Nodes = q.names
 	for i := range n {
 		q.start(i, change)
 	}

@@ -11,10 +11,6 @@ func TestLimiter_TokensRefillAtTheWholeRate(t *testing.T) {
 	for _, nodes := range []int{3, 9} {
 		synctest.Test(t, func(t *testing.T) {
 			c := openCluster(t, nodes, func(_ int, cfg *Config) { cfg.Clock, cfg.GossipInterval = time.Now, DefaultGossipInterval })
-			c.state.Quotas = true
-			for i := range nodes {
-				c.node(i).SetState(c.state)
-			}
 			rule := Rule{Limit: 60, Window: 60, Algorithm: TokenBucket, Burst: 12}
 			take := func(count int) (first Verdict) {
 				for i := range count {

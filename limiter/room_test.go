@@ -20,10 +20,6 @@ type tenantCluster struct {
 func openTenantCluster(t *testing.T) *tenantCluster {
 	dirs := inDirs(t, 3)
 	c := &tenantCluster{openCluster(t, 3, dirs), t, dirs}
-	c.state.Quotas = true
-	for i := range 3 {
-		c.node(i).SetState(c.state)
-	}
 	c.settle()
 	return c
 }

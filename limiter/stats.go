@@ -12,7 +12,7 @@ import (
 // Stats holds the limiter's metrics. The counters begin at 0 when the limiter is opened.
 type Stats struct {
 	Admitted, Refused, Undecided uint64 // the number of charges, by the outcome of their request
-	Waits                        uint64 // requests that waited for a loan or a pledge
+	Waits                        uint64 // requests that waited for a loan
 	WaitTimeouts                 uint64 // requests that waited until their time was up
 	WaitsSkipped                 uint64 // always 0; the field remains for compatibility
 	// WaitTimes is a histogram of the waits. Element i counts the waits that were longer than WaitBounds[i−1] and at most

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,18 +15,8 @@ import (
 	"sluice/limiter/quota"
 )
 
-// beforeUpgrade starts three limiters whose ledgers still count the quotas.
-func beforeUpgrade(t *testing.T) *quotaLog {
-	q := openQuotaLog(t, 0, nil)
-	for i := range 3 {
-		q.names, q.dirs = append(q.names, fmt.Sprint("node-", i)), append(q.dirs, t.TempDir())
-	}
-	q.state.Rosters[0].Nodes, q.state.Quotas = q.names, false
-	for i := range q.names {
-		q.start(i, nil)
-	}
-	return q
-}
+// beforeUpgrade starts three limiters in whose ledgers a test can leave counts of quotas, as an old release did.
+func beforeUpgrade(t *testing.T) *quotaLog { return openQuotaLog(t, 3, nil) }
 
 // rise applies the rise of the level to the log. No limiter knows of it yet.
 func (q *quotaLog) rise() {
@@ -44,11 +33,9 @@ func (q *quotaLog) rise() {
 // report tells these limiters of the rise, and waits until the log has their reports.
 func (q *quotaLog) report(nodes ...int) {
 	q.t.Helper()
-	state := q.state
-	state.Quotas = true
 	for _, i := range nodes {
 		l, done := q.followers[i], make(chan struct{}, 1)
-		l.SetState(state)
+		l.SetState(q.state)
 		ctx, cancel := context.WithCancel(context.Background())
 		var loop sync.WaitGroup
 		q.t.Cleanup(func() { cancel(); loop.Wait() })
@@ -79,21 +66,33 @@ func quotaCharge(l *Limiter, rl Rule, subject string, cost int64) Charge {
 	return Charge{Bucket: l.Bucket("q", rl, []byte(subject)), Quota: QuotaOf("org", "q", rl, []byte(subject)), Rule: rl, Cost: cost}
 }
 
-// takeUnits takes single units until one is not admitted, and returns their number and the last verdict.
-func takeUnits(l *Limiter, rl Rule, subject string, most int64) (n int64, v Verdict) {
+// ledgerCharge is a charge of a quota that the ledger decides, as it did in an old release.
+func ledgerCharge(l *Limiter, rl Rule, subject string, cost int64) Charge {
+	c := quotaCharge(l, rl, subject, cost)
+	c.Quota = QuotaID{}
+	return c
+}
+
+// takeUnits repeats a charge until it is not admitted, and returns the number of admissions and the last verdict.
+func takeUnits(l *Limiter, c Charge, most int64) (n int64, v Verdict) {
 	verdicts := make([]Verdict, 1)
-	for n < most && l.Take([]Charge{quotaCharge(l, rl, subject, 1)}, verdicts) == Admitted {
+	for n < most && l.Take([]Charge{c}, verdicts) == Admitted {
 		n++
 	}
 	return n, verdicts[0]
 }
 
-// spendInLedger takes exactly this many units.
-func spendInLedger(t *testing.T, l *Limiter, rl Rule, subject string, units int64) {
+// spendUnits takes exactly this many units.
+func spendUnits(t *testing.T, l *Limiter, c Charge, units int64) {
 	t.Helper()
-	if n, v := takeUnits(l, rl, subject, units); n != units {
+	if n, v := takeUnits(l, c, units); n != units {
 		t.Fatalf("%d of %d units passed, then %+v", n, units, v)
 	}
+}
+
+func spendInLedger(t *testing.T, l *Limiter, rl Rule, subject string, units int64) {
+	t.Helper()
+	spendUnits(t, l, ledgerCharge(l, rl, subject, 1), units)
 }
 
 func explained(l *Limiter, rl Rule, subject string) quota.Total {
@@ -103,7 +102,7 @@ func explained(l *Limiter, rl Rule, subject string) quota.Total {
 
 func wantRest(t *testing.T, l *Limiter, rl Rule, subject string, want int64, reason Reason) {
 	t.Helper()
-	if n, v := takeUnits(l, rl, subject, rl.Limit+1); n != want || v.Reason != reason {
+	if n, v := takeUnits(l, quotaCharge(l, rl, subject, 1), rl.Limit+1); n != want || v.Reason != reason {
 		t.Errorf("%+v of %q: %d passed, then %+v; want %d, then %v", rl, subject, n, v, want, reason)
 	}
 }
@@ -134,34 +133,6 @@ func TestUpgrade_RunningWindowsGoOn(t *testing.T) {
 	})
 }
 
-// This test runs in real time, and its clients retry after a wait that was too short. A bubble's time would stop: the report
-// blocks on a mutex that a request holds while it waits for a loan.
-func TestUpgrade_UnderLoad(t *testing.T) {
-	t.Parallel()
-	q := beforeUpgrade(t)
-	rl := Rule{Limit: 3000, Window: int64(calendar.Day), Algorithm: FixedWindow}
-	var total atomic.Int64
-	var clients sync.WaitGroup
-	begun, deadline := make(chan struct{}), time.Now().Add(time.Minute)
-	for i := range 6 {
-		l := q.followers[i%3]
-		clients.Go(func() {
-			for v := (Verdict{}); v.Reason != ReasonUsedUp && time.Now().Before(deadline); {
-				var n int64
-				if n, v = takeUnits(l, rl, "a", 1); n == 1 && total.Add(1) == 100 {
-					close(begun)
-				}
-			}
-		})
-	}
-	<-begun
-	q.rise()
-	q.report(0, 1, 2)
-	if clients.Wait(); total.Load() != rl.Limit {
-		t.Errorf("%d of %d passed", total.Load(), rl.Limit)
-	}
-}
-
 // The last node misses the rise, and goes on with its ledger. It gets its own share and no loan.
 func TestUpgrade_NodeThatLags(t *testing.T) {
 	t.Parallel()
@@ -175,8 +146,8 @@ func TestUpgrade_NodeThatLags(t *testing.T) {
 		if total := explained(q.followers[0], perDay, "a"); total.Used != 200 || len(total.Doubts) != 1 || total.Doubts[0].Units != 100 {
 			t.Errorf("explained as %+v, want 200 used and 100 in doubt", total)
 		}
-		spendInLedger(t, q.followers[0], perDay, "b", 1)
-		if n, _ := takeUnits(q.followers[2], perDay, "b", 300); n != 100 {
+		spendUnits(t, q.followers[0], quotaCharge(q.followers[0], perDay, "b", 1), 1)
+		if n, _ := takeUnits(q.followers[2], ledgerCharge(q.followers[2], perDay, "b", 1), 300); n != 100 {
 			t.Errorf("the ledger admitted %d, want its share of 100", n)
 		}
 		spendInLedger(t, q.followers[2], perDay, "a", 30)
@@ -274,7 +245,7 @@ func TestUpgrade_DebtCountsOnce(t *testing.T) {
 		q := beforeUpgrade(t)
 		l := q.followers[0]
 		for _, subject := range []string{"now", "later"} {
-			l.Spend(quotaCharge(l, perMonth, subject, 750))
+			l.Spend(ledgerCharge(l, perMonth, subject, 750))
 		}
 		q.rise()
 		q.report(0, 1, 2)
@@ -308,7 +279,7 @@ func TestUpgrade_ResetsHold(t *testing.T) {
 		spendInLedger(t, l, perMonth, "in the ledger", 20)
 		q.rise()
 		q.report(1, 2)
-		spendInLedger(t, q.followers[1], perMonth, "adopted", 1)
+		spendUnits(t, q.followers[1], quotaCharge(q.followers[1], perMonth, "adopted", 1), 1)
 		reset("unused")
 		reset("adopted")
 		q.report(0)
@@ -318,26 +289,7 @@ func TestUpgrade_ResetsHold(t *testing.T) {
 	})
 }
 
-// A request that is settled after the rise costs its advance, or more if its cost is higher.
-func TestUpgrade_AdvanceFromTheLedger(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		q := beforeUpgrade(t)
-		l := q.followers[0]
-		paid := []Charge{quotaCharge(l, perMonth, "less", 40), quotaCharge(l, perMonth, "more", 40)}
-		if l.Take(paid, make([]Verdict, 2)) != Admitted {
-			t.Fatal("no advance")
-		}
-		q.rise()
-		q.report(0, 1, 2)
-		l.Settle(&paid[0], 30)
-		l.Settle(&paid[1], 70)
-		wantRest(t, l, perMonth, "less", 260, ReasonUsedUp)
-		wantRest(t, l, perMonth, "more", 230, ReasonUsedUp)
-	})
-}
-
-func TestUpgrade_OlderStateAfterARestartDoesNotSwitchBack(t *testing.T) {
+func TestUpgrade_RestartedNodeLendsNothingToANodeThatLags(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		q := beforeUpgrade(t)
@@ -347,7 +299,7 @@ func TestUpgrade_OlderStateAfterARestartDoesNotSwitchBack(t *testing.T) {
 		wantRest(t, q.followers[1], perDay, "a", 200, ReasonSilent)
 		q.stop(0, false)
 		wantRest(t, q.start(0, nil), perDay, "a", 0, ReasonSilent)
-		if n, _ := takeUnits(q.followers[2], perDay, "a", 300); n != 100 {
+		if n, _ := takeUnits(q.followers[2], ledgerCharge(q.followers[2], perDay, "a", 1), 300); n != 100 {
 			t.Errorf("the last node's ledger admitted %d, want its share of 100", n)
 		}
 	})

@@ -286,7 +286,7 @@ func (n *Node) openLimiter(secrets *state.ClusterSecrets) (*limiter.Limiter, err
 	}
 	c := n.cfg.Limiter()
 	c.NodeID, c.Incarnation, c.BucketKey, c.Dir = n.data.NodeID, incarnation, [16]byte(secrets.BucketKey), dir
-	c.Clock, c.Transport, c.Pledges, c.Logger = n.opts.given, n.gossip, true, n.log.With("component", "limiter")
+	c.Clock, c.Transport, c.Logger = n.opts.given, n.gossip, n.log.With("component", "limiter")
 	c.CallDebit, c.CallReturn = n.rates.CallDebit, n.rates.CallReturn
 	c.ReadQuotas, c.Leaderless = n.fsm.View().Quota, n.replica.Leaderless
 	c.OtherQuotas = n.fsm.View().OtherQuotas

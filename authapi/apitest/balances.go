@@ -44,7 +44,7 @@ func UseLog(tb testing.TB, c *authapi.Config, change ...func(*limiter.Config)) *
 	if err := cluster.FollowQuotas(horizon, l.QuotaLog().Applied); err != nil {
 		tb.Fatal(err)
 	}
-	l.SetState(limiter.State{HorizonMillis: horizon, Quotas: true, Rosters: []limiter.Roster{{Index: 1, Nodes: []string{"a"}}}})
+	l.SetState(limiter.State{HorizonMillis: horizon, Rosters: []limiter.Roster{{Index: 1, Nodes: []string{"a"}}}})
 	ctx, cancel := context.WithCancel(context.Background())
 	var loop sync.WaitGroup
 	loop.Go(func() {

@@ -94,7 +94,7 @@ func (p *Payer) Balances() (names []quota.BalanceName) {
 	return names
 }
 
-// LimiterOf returns the limiter behind limits. It returns nil if there is none, or if the cluster's log keeps no balances yet.
+// LimiterOf returns the limiter behind limits. It returns nil if there is none, or if it has no log that keeps balances.
 func LimiterOf(limits Limits) *limiter.Limiter {
 	l := limits.Limiter()
 	if l == nil || l.Quotas() == nil {

@@ -46,9 +46,7 @@ var refusalTexts = map[limiter.Reason]string{
 	limiter.ReasonHorizon:  "the node does not receive the cluster's log, and may not open a new window",
 	limiter.ReasonGone:     "the window is long over: the node's clock stepped back",
 	limiter.ReasonRoom:     "the account or policy has too many rates in use, so there is no capacity for this one",
-	limiter.ReasonOpenNext: "the node's clock was ahead: it acted in the next window already",
 	limiter.ReasonClosed:   "the node is being shut down",
-	limiter.ReasonPledge:   "the node has used what it pledged of a calendar window, and waits for the cluster's log",
 	limiter.ReasonLeft:     "the node is leaving the cluster permanently",
 
 	limiter.ReasonUnreachable: "units may be left, but the node reached no other node",

@@ -28,7 +28,7 @@ func (a *Server) restoreLimits(r *http.Request, in adminapi.LimitsRestore) (admi
 func (a *Server) outOfReach(buckets []policy.SubjectBucket) (notes []string) {
 	account, names := a.cfg.Inquiry.rates.Account(), a.cfg.Membership.NodeNames()
 	for _, b := range buckets {
-		if account.Serves || !b.Quota.IsZero() && a.cfg.Settings.Quotas() != nil {
+		if account.Serves || !b.Quota.IsZero() {
 			continue
 		}
 		for _, f := range account.Of(b.Rule) {

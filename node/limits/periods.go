@@ -10,7 +10,7 @@ import (
 // Recount implements policy.Limits.
 func (l *Limits) Recount(ctx context.Context) (mark uint64, err error) {
 	lim := l.limiter.Load()
-	if lim == nil || lim.Quotas() == nil {
+	if lim == nil {
 		return 0, state.ErrUnavailable
 	}
 	return lim.QuotaLog().RecountSoon(ctx), nil

@@ -38,7 +38,6 @@ type ExplainedBucket struct {
 	Algorithm uint8 `cbor:"4,keyasint"`
 	Burst     int64 `cbor:"5,keyasint,omitempty"`
 	// Quota is set if the limit is a quota. If that is not known, FindQuota makes the node look for the bucket among its quotas.
-	// Older releases ignore both.
 	Quota     limiter.QuotaID `cbor:"6,keyasint,omitzero"`
 	FindQuota bool            `cbor:"7,keyasint,omitempty"`
 }
@@ -46,14 +45,14 @@ type ExplainedBucket struct {
 // ExplainReply has one element for each bucket, nil if the node cannot tell.
 type ExplainReply struct {
 	Buckets []*limiter.Explanation `cbor:"1,keyasint"`
-	// LastRefused holds the id of each bucket's last refused request, or "" if unknown. Older releases omit the list.
+	// LastRefused holds the id of each bucket's last refused request, or "" if unknown.
 	LastRefused []string `cbor:"71,keyasint,omitempty"`
 	// Refused are the refused requests that were asked for, each as JSON.
 	Refused [][]byte `cbor:"72,keyasint,omitempty"`
 	// Quotas holds the node's view of each bucket that the log keeps as a quota, and otherwise nil. Of such a bucket's element of
-	// Buckets, only the rule, the window and the last refusal mean anything. Older releases omit the list.
+	// Buckets, only the rule, the window and the last refusal mean anything.
 	Quotas []*quota.View `cbor:"73,keyasint,omitempty"`
-	// Advances holds what the node's running requests have taken from each rate. Older releases omit the list.
+	// Advances holds what the node's running requests have taken from each rate.
 	Advances []int64 `cbor:"120,keyasint,omitempty"`
 }
 
@@ -94,10 +93,10 @@ func (lv *Live) Explain(req ExplainRequest) (ExplainReply, error) {
 			return ExplainReply{}, &peer.RefusedError{Reason: "malformed bucket"}
 		}
 		rule := limiter.Rule{Limit: b.Limit, Window: b.Window, Algorithm: limiter.Algorithm(b.Algorithm), Burst: b.Burst}
-		if q := l.Quotas(); q != nil && b.FindQuota {
-			b.Quota = q.Find(limiter.BucketID(b.Bucket))
+		if b.FindQuota {
+			b.Quota = l.Quotas().Find(limiter.BucketID(b.Bucket))
 		}
-		if !b.Quota.IsZero() && l.Quotas() != nil {
+		if !b.Quota.IsZero() {
 			if reply.Quotas[i] = l.QuotaLog().Explain(b.Quota, limiter.BucketID(b.Bucket), rule); reply.Quotas[i] == nil || quota.Windowless(b.Quota) {
 				continue
 			}

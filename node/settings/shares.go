@@ -24,7 +24,6 @@ func (lv *Live) TellLimiter() {
 // log, so that the limiter never learns of a horizon before the API has those settings.
 func (lv *Live) LimiterNow() limiter.State {
 	s := LimiterState(lv.fsm.Limiter(), lv.fsm.Resets())
-	s.Quotas = true
 	s.Strict = lv.fsm.Level() >= state.Level16
 	lv.Adopt()
 	return s

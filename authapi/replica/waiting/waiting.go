@@ -59,7 +59,7 @@ func Undecided(verdicts []limiter.Verdict) error {
 			continue
 		}
 		switch verdicts[i].Reason {
-		case limiter.ReasonDraw, limiter.ReasonHorizon, limiter.ReasonPledge, limiter.ReasonRoster:
+		case limiter.ReasonDraw, limiter.ReasonHorizon, limiter.ReasonRoster:
 			err = ErrLeader
 		case limiter.ReasonMark:
 			if !Helps(err) {

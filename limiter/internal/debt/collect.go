@@ -2,7 +2,6 @@ package debt
 
 import (
 	"cmp"
-	"sync/atomic"
 	"time"
 
 	"sluice/limiter/internal/ledger"
@@ -43,8 +42,6 @@ type Collector struct {
 	Send func(peer uint16, packet []byte)
 	// Go runs the payments of one account. They may wait for loans, so they should not hold up those of other accounts.
 	Go func(payments func())
-
-	namesTenants atomic.Bool // true if all nodes can read notes with a tenant
 }
 
 // Spend charges c to its bucket, and never refuses. It pays as much as it can at once, and records the rest as a debt of this
@@ -136,7 +133,7 @@ func (co *Collector) owe(c rule.Charge) {
 	d.Units = units
 	d.Generation = max(d.Generation, generation)
 	sh.changed(d)
-	packets := co.PackNotes(t, co.notesKind(), []wire.DebtNote{d.DebtNote})
+	packets := co.PackNotes(t, TypeDebts, []wire.DebtNote{d.DebtNote})
 	sh.mu.Unlock()
 	peers := co.Ledger.GossipPeers()
 	co.sendPayment(t, id, rl, peers)
@@ -232,7 +229,7 @@ func (co *Collector) collectOne(d *debt, peers []uint16) (points int64) {
 			// Report the reduced debt at once, because until then the peers count the paid units both as spent and as owed.
 			sh.changed(d)
 			d.sentAt = t.Mono
-			packets = co.PackNotes(t, co.notesKind(), []wire.DebtNote{d.DebtNote})
+			packets = co.PackNotes(t, TypeDebts, []wire.DebtNote{d.DebtNote})
 		}
 		if d.Units == 0 {
 			co.Debts.remove(sh, d)

@@ -24,5 +24,5 @@ func (co *Collector) Forgive(t rule.Instant, bucket rule.BucketID, units int64) 
 	sh.changed(d)
 	co.Debts.payments.set(&d.payment, d, t.Mono, 0) // the collector removes a debt that is paid
 	co.Debts.wakeCollector()
-	return forgiven, co.PackNotes(t, co.notesKind(), []wire.DebtNote{d.DebtNote})
+	return forgiven, co.PackNotes(t, TypeDebts, []wire.DebtNote{d.DebtNote})
 }

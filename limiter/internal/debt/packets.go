@@ -13,8 +13,7 @@ import (
 // These are the formats of the packets for debts, in the notation of package wire:
 //
 //	note   bucket ID (16) · limit · window length in seconds · algorithm (1) · burst · generation · units · idle time (zigzag)
-//	debts  header · notes of the sender's own debts, up to the end of the packet
-//	       From level 5 on, the packet has another type, and each note is followed by its tenant.
+//	debts  header · notes of the sender's own debts, each followed by its tenant, up to the end of the packet
 //	query  header · notes of the receiver's debts, as the sender knows them
 //
 // A note is a report of one debt, and [wire.DebtNote] explains its fields. If a node receives two notes about one debt, it keeps
@@ -23,12 +22,10 @@ import (
 // once, and that note may be lost.
 
 const (
-	// TypeDebts is the type of a packet in which a node reports its own debts.
-	TypeDebts = 20
+	// TypeDebts is the type of a packet in which a node reports its own debts. The number 20 is not used any more.
+	TypeDebts = 22
 	// typeDebtQuery is the type of a packet that asks a node for the current state of its debts.
 	typeDebtQuery = 21
-	// typeTenantDebts is like TypeDebts, but each note names its tenant.
-	typeTenantDebts = 22
 
 	// maxNoteLen is the maximum size in bytes of one encoded debt report.
 	maxNoteLen = 16 + 1 + 6*binary.MaxVarintLen64 + binary.MaxVarintLen32
@@ -36,17 +33,9 @@ const (
 	notesPerPacket = (rule.MaxPacket - wire.HeaderLen) / maxNoteLen
 )
 
-// notesKind returns the type of the packets in which this node reports its debts.
-func (co *Collector) notesKind() uint8 {
-	if co.namesTenants.Load() {
-		return typeTenantDebts
-	}
-	return TypeDebts
-}
-
 // appendNote appends n to b, a packet of the given type.
 func appendNote(b []byte, kind uint8, n *wire.DebtNote) []byte {
-	if kind == typeTenantDebts {
+	if kind == TypeDebts {
 		return wire.AppendTenantNote(b, n)
 	}
 	return wire.AppendNote(b, n)
@@ -103,13 +92,13 @@ func (co *Collector) sendNotes(packets [][]byte, to ...uint16) {
 func (co *Collector) ReceiveDebts(from string, packet []byte) bool {
 	r := wire.Reader{B: packet}
 	h := r.Header()
-	aboutDebts := h.Kind == TypeDebts || h.Kind == typeTenantDebts || h.Kind == typeDebtQuery
+	aboutDebts := h.Kind == TypeDebts || h.Kind == typeDebtQuery
 	if !aboutDebts || h.Inc == 0 || len(packet) > rule.MaxPacket {
 		return false
 	}
 	var notes []wire.DebtNote
 	for len(r.B) > 0 {
-		if h.Kind == typeTenantDebts {
+		if h.Kind == TypeDebts {
 			notes = append(notes, r.TenantNote())
 		} else {
 			notes = append(notes, r.Note())
@@ -185,5 +174,5 @@ func (co *Collector) answerQuery(t rule.Instant, n wire.DebtNote) [][]byte {
 	if d := sh.Find(n.Bucket, co.Ledger.SelfHash); d != nil {
 		n = d.DebtNote
 	}
-	return co.PackNotes(t, co.notesKind(), []wire.DebtNote{n})
+	return co.PackNotes(t, TypeDebts, []wire.DebtNote{n})
 }

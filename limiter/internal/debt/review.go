@@ -80,13 +80,12 @@ func (co *Collector) reviewOne(t rule.Instant, d *debt, round int64, r *review) 
 // sendAgain reports some debts of this node in one packet. It takes the packet's sequence number before it reads the debts. So the
 // report of any later change has a higher number.
 func (co *Collector) sendAgain(t rule.Instant, debts []*debt, peers []uint16) {
-	kind := co.notesKind()
-	b := wire.AppendHeader(nil, co.Ledger.Header(kind, t))
+	b := wire.AppendHeader(nil, co.Ledger.Header(TypeDebts, t))
 	for _, d := range debts {
 		sh := d.shard
 		sh.mu.Lock()
 		if sh.has(d) {
-			b = appendNote(b, kind, &d.DebtNote)
+			b = wire.AppendTenantNote(b, &d.DebtNote)
 		}
 		sh.mu.Unlock()
 	}
@@ -98,9 +97,6 @@ func (co *Collector) sendAgain(t rule.Instant, debts []*debt, peers []uint16) {
 // SetState follows the replicated state, which the ledger must have received already. It drops the debts of buckets that were
 // reset. Their review may come too late for that, because the state does not list a reset forever.
 func (co *Collector) SetState(s *rule.State) {
-	if s.Quotas {
-		co.namesTenants.Store(true)
-	}
 	v := co.Ledger.View.Load()
 	for i := range s.Resets {
 		id := s.Resets[i].Bucket

@@ -69,7 +69,7 @@ func newSteps(b *testing.B, nodes int) *steps {
 		b.Cleanup(func() { records.Unmap() })
 		l := ledger.New(table.Config{Self: name, Inc: 1, SkewMillis: 1000, MaxBuckets: 1 << 20, Records: records})
 		sim.Allow(l, s.now)
-		l.SetState(rule.State{HorizonMillis: 1 << 50, Strict: true, Quotas: true, Rosters: []rule.Roster{{Index: 1, Nodes: names}}})
+		l.SetState(rule.State{HorizonMillis: 1 << 50, Strict: true, Rosters: []rule.Roster{{Index: 1, Nodes: names}}})
 		s.ledgers = append(s.ledgers, l)
 	}
 	return s

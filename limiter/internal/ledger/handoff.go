@@ -74,7 +74,7 @@ func (l *Ledger) handoffEntries(shard int, own *roster.HandoffList, out []roster
 		}
 		for i := range b.Subwindows {
 			w := &b.Subwindows[i]
-			granted, after := l.grantsToHandOff(b, w)
+			granted, after := grantsToHandOff(b, w)
 			empty := !w.Lost && w.Used == 0 && w.Net() == 0 && granted == 0
 			if !own.Covers(b.Grid(), w.N) || empty {
 				continue
@@ -91,10 +91,9 @@ func (l *Ledger) handoffEntries(shard int, own *roster.HandoffList, out []roster
 	return out
 }
 
-// grantsToHandOff returns the fields Granted and GrantedAfter for the entry of subwindow w. They are 0 below level 5, because an
-// heir of an earlier release would reject the handoff.
-func (l *Ledger) grantsToHandOff(b *table.Bucket, w *table.Subwindow) (granted int64, after uint8) {
-	if !l.View.Load().State.Quotas || b.Alg != rule.SlidingWindow || b.Overflow {
+// grantsToHandOff returns the fields Granted and GrantedAfter for the entry of subwindow w.
+func grantsToHandOff(b *table.Bucket, w *table.Subwindow) (granted int64, after uint8) {
+	if b.Alg != rule.SlidingWindow || b.Overflow {
 		return 0, 0
 	}
 	for _, c := range w.Transfers {
@@ -162,10 +161,9 @@ func (l *Ledger) ExpireHandoffs() {
 }
 
 // announce queues buckets for gossip if a change of the replicated state leaves the peers without counters that they need. The
-// parameter old is the previous state, and v is the new one. There are four cases:
+// parameter old is the previous state, and v is the new one. There are three cases:
 //   - This node has become an heir. The buckets in the handoff are queued, so that the peers learn that they can now borrow the
 //     departed node's spare units from this node.
-//   - This node has become the heir of a lost node, and knows only that node's pledges. All buckets are queued.
 //   - The roster has a new node. All buckets are queued, because the new node has received no updates yet.
 //   - An operator has restored lost shares. All buckets are queued, because the peers believe that those shares are missing.
 func (l *Ledger) announce(old, v *roster.View) {
@@ -199,9 +197,7 @@ func (l *Ledger) announce(old, v *roster.View) {
 	}
 	newRestore := v.State.Refill > old.State.Refill || v.RestoredMarks > old.RestoredMarks
 	restored := newRestore && len(old.Rosters) > 0 // the first state after a start shows old restores too
-	n := len(v.InheritedLeaves)
-	inheritedPledges := n > len(old.InheritedLeaves) && v.InheritedLeaves[n-1].List.OfPledges()
-	if restored || v.AddsNode(old) || inheritedPledges {
+	if restored || v.AddsNode(old) {
 		l.MarkAllDirty()
 	}
 }

@@ -318,9 +318,6 @@ func (l *Ledger) Close() {
 
 // SetState applies a new replicated state. It ignores a state that is older than the current one.
 func (l *Ledger) SetState(s rule.State) {
-	if s.Quotas {
-		l.TenantsKnown.Store(true)
-	}
 	if s.Strict {
 		l.strict.Do(l.MakeStrict) // before the view, whose horizon may allow subwindows that must be strict
 	}

@@ -1,7 +1,6 @@
 package ledger_test
 
 import (
-	"bytes"
 	"fmt"
 	"testing"
 
@@ -53,9 +52,7 @@ func TestGossip_FloodDelaysOnlyItself(t *testing.T) {
 	}
 }
 
-// An older version cannot read a packet that names a tenant. The bucket of a packet without one counts for its policy, until a
-// packet or a request names the tenant.
-func TestGossip_NamesTenantsFromLevel5(t *testing.T) {
+func TestGossip_NamesTenants(t *testing.T) {
 	t.Parallel()
 	const tenant = 0x0a0b0c0d
 	for _, rl := range []rule.Rule{
@@ -63,17 +60,10 @@ func TestGossip_NamesTenantsFromLevel5(t *testing.T) {
 		{Limit: 30, Window: 3600, Algorithm: rule.TokenBucket, Burst: 30},
 	} {
 		c := newTellers("a", "b")
-		for want, known := range []bool{false, true} {
-			c.ledgers[0].SetState(rule.State{HorizonMillis: 1 << 50, Rosters: []rule.Roster{{Index: 1, Nodes: []string{"a", "b"}}}, Quotas: known})
-			c.spendAs(t, tenant, rl, 0)
-			named := false
-			c.ledgers[0].Gossip(c.now, 1<<20, func(_ uint16, packet []byte) {
-				named = named || bytes.Contains(packet, []byte{0x0d, 0x0c, 0x0b, 0x0a})
-				c.hand(0, "b", packet)
-			})
-			if got := c.ledgers[1].Room.Buckets(tenant); named != known || got != want {
-				t.Errorf("%+v, level 5 %t: a packet names the tenant: %t; the peer counts %d buckets for it", rl, known, named, got)
-			}
+		c.spendAs(t, tenant, rl, 0)
+		c.ledgers[0].Gossip(c.now, 1<<20, func(_ uint16, packet []byte) { c.hand(0, "b", packet) })
+		if got := c.ledgers[1].Room.Buckets(tenant); got != 1 {
+			t.Errorf("%+v: the peer counts %d buckets for the tenant, want 1", rl, got)
 		}
 	}
 }

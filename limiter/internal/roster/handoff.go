@@ -99,14 +99,13 @@ func (h *Handoff) of(leaver string) *HandoffList {
 	return nil
 }
 
-// OfPledges reports whether the list was built from the pledges of a removed node, and not from its counters. Such a list is
-// marked by l.Slack == 0. In a list built from counters, that field (a margin for clock differences) is always positive. l may be
-// nil.
+// OfPledges reports whether an old release has built the list from the pledges of a removed node. Such a list has no counters. It is
+// marked by l.Slack == 0. In any other list, that field (a margin for clock differences) is positive. l may be nil.
 func (l *HandoffList) OfPledges() bool { return l != nil && l.Slack == 0 }
 
 // Covers reports whether the list shows all that the removed node spent in subwindow n of the grid g.
 func (l *HandoffList) Covers(g rule.Grid, n int64) bool {
-	if l.OfPledges() && !g.Span.Pledged() {
+	if l.OfPledges() {
 		return false
 	}
 	// Wherever the list may lack an entry, the heir would take the leaver's spending for 0 and spend it again.

@@ -46,15 +46,10 @@ const (
 	// ReasonRoom means that there is no room for the bucket. A tenant that has filled its room is refused. A request without a
 	// tenant is undecided if no shared overflow bucket is available either.
 	ReasonRoom Reason = 20
-	// ReasonOpenNext means that the next window begins beyond the horizon. Only nodes of earlier versions report it.
-	ReasonOpenNext Reason = 21
 	// ReasonClosed means that the limiter is closed.
 	ReasonClosed Reason = 22
 	// ReasonLeft means that the node is leaving the cluster permanently.
 	ReasonLeft Reason = 23
-	// ReasonPledge means that the node has spent all the units that it announced in Raft's log (its [Pledge]). It may spend more
-	// only after the log has committed a higher pledge.
-	ReasonPledge Reason = 24
 	// ReasonDraw means that the node needs units of a quota, and that the log has not answered in time.
 	ReasonDraw Reason = 25
 	// ReasonUnreachable means that the cluster may have enough units, but this node reaches none of the nodes that hold them.
@@ -185,11 +180,9 @@ var ReasonTexts = map[Reason]string{
 	ReasonRoster:   "no_roster",
 	ReasonHorizon:  "beyond_horizon",
 	ReasonGone:     "window_gone",
-	ReasonPledge:   "pledge_pending",
 	ReasonDraw:     "draw_pending",
 	ReasonLeft:     "leaving",
 	ReasonRoom:     "no_room",
-	ReasonOpenNext: "next_window_open",
 	ReasonClosed:   "closed",
 
 	ReasonUnreachable: "nodes_unreachable",

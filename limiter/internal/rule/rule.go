@@ -41,7 +41,7 @@ type Charge struct {
 	Cost   int64 // in units, at least 1
 	// Least lets a balance that has less than Cost, but at least this, admit the charge with all that it has. Cost is then lowered.
 	Least int64
-	// Quota is set if the limit is a quota. The cluster's log then keeps its count, from State.Quotas on.
+	// Quota is set if the limit is a quota. The cluster's log then keeps its count.
 	Quota QuotaID
 	// Tenant is the customer whose request this is. It decides whose requests are refused if memory is full. All charges to one
 	// bucket must have the same Tenant.

@@ -102,18 +102,6 @@ const (
 	// SummaryOfAll: if a node has not reported when it last spent from its token buckets, the others assume that it has emptied
 	// them.
 	SummaryOfAll
-	// KeepPledges: a node takes no more from its share than it has pledged.
-	KeepPledges
-	// PledgeTransfers: units that a node lends count towards its pledge.
-	PledgeTransfers
-	// ResumePledges: a node that has lost a window's counters has no share in that window until it has read its earlier pledges
-	// from the log.
-	ResumePledges
-	// InheritUnpledged: the heir of a removed node gets only the part of the share that the node had not pledged.
-	InheritUnpledged
-	// ChargeLostHeir: B inherits A's share, and is then removed without a handoff. B may have spent from A's share. So if B
-	// pledged more than B's own share, the next heir gets that much less of A's share.
-	ChargeLostHeir
 	// AwaitOverdue: a request keeps waiting if a live peer is slow to answer. Otherwise it could be refused within its limit.
 	AwaitOverdue
 	// NoteLateAnswers: if a peer's answer arrives late, the peer counts as slow, so the bucket's requests wait longer.

@@ -63,10 +63,6 @@ type Leave struct {
 // State is the part of the replicated state that the limiter uses. The horizon, the rosters and the leaves must be read at the
 // same log index. The resets must be read at that index or a later one.
 type State struct {
-	// Downgradable has no effect.
-	//
-	// Deprecated: The field is not needed, because every version to which a node can be downgraded reads the same record format.
-	Downgradable bool
 	// HorizonMillis is the newest horizon that this node has applied, in Unix milliseconds. The roster does not change before
 	// that time. A node has a share only in windows that begin before the horizon.
 	HorizonMillis int64
@@ -85,8 +81,6 @@ type State struct {
 	Refill uint64
 	// StandIns has at most one element for each node. It must be read at the same log index as the horizon.
 	StandIns []StandIn
-	// Quotas is true once the cluster's log keeps the quotas. Until then, the ledger decides the charges that name a quota.
-	Quotas bool
 	// Strict is true from level 16 on. A sliding window then keeps its limit in every span of one window, not only in 16
 	// consecutive subwindows. That needs packets which earlier versions cannot read.
 	Strict bool

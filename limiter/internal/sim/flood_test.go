@@ -35,12 +35,8 @@ func floodSchedule(seed uint64) *schedule {
 			o.tenants[i] = [...]rule.Tenant{0, 2, 3}[i%3]
 		}
 	}
-	// A node can learn late that the cluster knows tenants, so some processes send and record none.
-	room, late := g.pick(24, 40, 400), g.chance(300)
-	o.started = func(l *ledger.Ledger) {
-		l.Room.Max = room
-		l.TenantsKnown.Store(!late || (l.Inc+l.SelfHash)%2 == 0)
-	}
+	room := g.pick(24, 40, 400)
+	o.started = func(l *ledger.Ledger) { l.Room.Max = room }
 	for b := range flood {
 		g.add(Step{Op: opHoard, Node: g.rng.IntN(2), other: b, a: 30})
 		g.add(Step{Op: opDrain, other: b})

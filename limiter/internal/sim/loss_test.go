@@ -167,9 +167,6 @@ func recoverAll(s *Sim) {
 // restoreSchedule adds reports, heirs without a handoff, restores and resets to a random schedule, at random times.
 func restoreSchedule(seed uint64) *schedule {
 	p := RandomSchedule(seed)
-	if p.Opt.Pledges { // A cluster that reports losses makes no pledges.
-		p = resetSchedule(seed)
-	}
 	g := &planner{rng: rand.New(rand.NewPCG(seed, 13)), p: schedule{Seed: seed, Opt: p.Opt}}
 	o := &g.p.Opt
 	o.Calm, o.Ending, o.afterStep, o.afterRequest = false, false, lossStep, checkUsedUp

@@ -53,7 +53,6 @@ const (
 	opDrain                  // every node gets requests for bucket `other` until it refuses them
 	opGovern                 // time advances to `a` milliseconds after the newest roster takes effect
 	opSummarize              // Node asks all nodes that it reaches when they last spent from their token buckets
-	opWriteOff               // node `other` inherits the part of the removed Node's shares that Node has not pledged
 	opRaise                  // the cluster's level rises to 16
 	opRestart                // Node stops cleanly, and starts again with its stamps
 
@@ -281,8 +280,6 @@ func (s *Sim) Do(st Step) {
 		if runs {
 			s.Attempt(n, s.NewRequest([]int{st.other}, func(most int64) int64 { return max(most*st.a/100, 1) }, false))
 		}
-	case opWriteOff:
-		s.WriteOff(n, s.Nodes[st.other%len(s.Nodes)])
 	case opRaise:
 		s.RaiseLevel()
 	case opRestart:

@@ -51,11 +51,6 @@ var without = map[rule.Safeguards]string{
 	rule.ReplayRosters:         "proof by the newest roster",
 	rule.SummaryOfSpending:     "summary fills everything",
 	rule.SummaryOfAll:          "summary without the dead",
-	rule.KeepPledges:           "beyond the pledge",
-	rule.PledgeTransfers:       "gifts beyond the pledge",
-	rule.ResumePledges:         "earlier pledges unknown",
-	rule.InheritUnpledged:      "pledges inherited",
-	rule.ChargeLostHeir:        "inherited twice",
 	rule.AwaitOverdue:          "no wait for busy peers",
 	rule.NoteLateAnswers:       "late answers seem prompt",
 	rule.NewestDenial:          "denials in any order",
@@ -172,14 +167,10 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 				plan = partSchedule
 			} else if s&slowSafeguards != 0 {
 				plan = SlowSchedule
-			} else if s&(rule.KeepPledges|rule.PledgeTransfers|rule.ResumePledges|rule.InheritUnpledged) != 0 {
-				plan = CalendarSchedule
 			} else if s&(rule.CoverEvictedTokens|rule.RecordCrowdedTokens) != 0 {
 				plan = floodSchedule
 			} else if s == rule.LoanUnderItsName {
 				plan = resetSchedule
-			} else if s == rule.ChargeLostHeir {
-				plan = HeirSchedule
 			} else if s&(rule.EndInheritedLoans|rule.WaiveListedOnly) != 0 {
 				plan = inheritSchedule
 			}
@@ -215,10 +206,6 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 				s.restores = nil
 			}
 		})
-	})
-	t.Run("pledges after the removal", func(t *testing.T) {
-		t.Parallel()
-		wantMissed(t, CalendarSchedule, func(o *SimOptions) { o.unfenced = true })
 	})
 }
 

@@ -75,9 +75,7 @@ type SimOptions struct {
 	dozing        bool // true if a node's monotonic clock stands still while the node is paused
 	lateHighWater bool // true if the high-water mark on disk is the current time, instead of ahead of it
 	oneEpoch      bool // true if the disk keeps only the period since the last jump of the clock
-	Pledges       bool // true if calendar weeks, months and years use pledges
 	Level15       bool // true if the cluster's level is below 16 until opRaise
-	unfenced      bool // true if the log wrongly accepts pledges from a node that already has an heir
 	crowded       bool // true if the token files have no free slots
 	noUptime      bool // true if the machines do not report their uptime
 	unheard       bool // true if a node learns nothing of its lost counters, so that a restore gives its whole share back
@@ -133,10 +131,9 @@ type SimNode struct {
 	left     bool                // true if the log has committed the node's leave
 	removed  bool                // true if the node was removed without a handoff, so that it gets no more of the log
 	offers   []simOffer          // the node's handoffs that an heir has acknowledged, oldest first
-	pledges  []rule.Pledge       // the node's pledges that the log has committed
 	handoffs map[[32]byte][]byte // the files of the handoffs that the node has stored, by SHA-256
 	buffer   []simPacket         // the packets that arrived while the node was paused
-	Waiting  []*simRequest       // the requests that wait for a loan or a pledge
+	Waiting  []*simRequest       // the requests that wait for a loan
 	Done     []simRequest        // admitted requests that can still be refunded
 	said     map[int]simSaid     // the last Remaining that the node reported, by index in Sim.Buckets
 
@@ -308,7 +305,6 @@ func (s *Sim) Start(n *SimNode, how int) {
 	}
 	n.words, c.Records.Tenants.Words = c.Records.Words, n.tenants
 	n.synced = slices.Clone(n.words)
-	c.Pledges = s.opt.Pledges
 	c.Tokens = tokenFile(s, n, how, c.Boot)
 	n.Led = ledger.New(c)
 	n.dying, n.corpse = 0, nil
@@ -400,8 +396,7 @@ func (s *Sim) CommitRoster() {
 		st = s.Log[len(s.Log)-1]
 	}
 	r := rule.Roster{Index: uint64(len(s.Log) + 1), FromMillis: s.Horizon, Whole: s.opt.Whole}
-	st.Quotas = st.Quotas || !s.opt.Pledges // Pledges exist only below level 5.
-	st.Strict = st.Strict || (st.Quotas && !s.opt.Level15)
+	st.Strict = st.Strict || !s.opt.Level15
 	for _, i := range s.Members {
 		r.Nodes = append(r.Nodes, fmt.Sprintf("n%d", i))
 	}
@@ -615,7 +610,7 @@ func (s *Sim) sweep(n *SimNode) {
 }
 
 // Advance moves the true time forward by ms milliseconds in one step, and then runs the nodes' background work once. The nodes
-// raise their high-water marks, apply the log, commit pledges, receive packets and retry waiting requests. They do not gossip or
+// raise their high-water marks, apply the log, receive packets and retry waiting requests. They do not gossip or
 // sweep.
 func (s *Sim) Advance(ms int64) {
 	s.Now += ms
@@ -629,7 +624,6 @@ func (s *Sim) Advance(ms int64) {
 		if !n.Late {
 			s.learn(n, len(s.Log))
 		}
-		s.Pledge(n)
 		s.switchRoster(n)
 	}
 	s.deliver()

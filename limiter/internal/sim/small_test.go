@@ -19,10 +19,6 @@ func smallSchedule(seed uint64) *schedule {
 	}
 	p := plans[rng.IntN(len(plans))](seed)
 	o := &p.Opt
-	if o.Pledges { // Pledges ended before small limits were kept whole.
-		p = changingBursts(seed)
-		o = &p.Opt
-	}
 	small := func(units int64) int64 {
 		if units == 0 || rng.IntN(4) == 0 {
 			return units

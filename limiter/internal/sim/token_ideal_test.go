@@ -245,26 +245,18 @@ func TestTokens_RetryForTheWholeBurst(t *testing.T) {
 	}
 }
 
-// A bucket that is little used causes no claims. Below level 5, no bucket does, because the peers may not understand them.
+// A bucket that is little used causes no claims.
 func TestTokens_NoClaims(t *testing.T) {
 	t.Parallel()
-	bytes := func(cost int64, level5 bool, off rule.Safeguards) int64 {
+	bytes := func(cost int64, off rule.Safeguards) int64 {
 		c := newTokenClient(1, 3, rule.Rule{Limit: 100, Window: 10, Burst: 100}, off)
-		for _, n := range c.Nodes {
-			st := c.Log[len(c.Log)-1]
-			st.Quotas, st.HorizonMillis = level5, st.HorizonMillis+1
-			n.Led.SetState(st)
-		}
 		c.take(0, cost)
 		c.pause(5000)
 		return c.Bytes
 	}
-	for _, tc := range []struct {
-		cost           int64
-		level5, claims bool
-	}{{3, true, false}, {4, true, true}, {30, false, false}} {
-		if extra := bytes(tc.cost, tc.level5, 0) - bytes(tc.cost, tc.level5, rule.ClaimSpill); (extra != 0) != tc.claims {
-			t.Errorf("%+v: claims take %d bytes", tc, extra)
+	for cost, claims := range map[int64]bool{3: false, 4: true} {
+		if extra := bytes(cost, 0) - bytes(cost, rule.ClaimSpill); (extra != 0) != claims {
+			t.Errorf("after a cost of %d, claims take %d bytes", cost, extra)
 		}
 	}
 }

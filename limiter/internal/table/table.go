@@ -67,8 +67,6 @@ type Table struct {
 	MaxPerShard int
 	// Room bounds the tenants' buckets, in all shards together.
 	Room room.Account
-	// TenantsKnown is true once all nodes know tenants, and none can go back to a version that does not.
-	TenantsKnown atomic.Bool
 	// UnpackedPerShard is the number of buckets that a shard keeps as structs. If it has more, Trim packs (serializes) idle ones.
 	UnpackedPerShard int
 	// Sweep examines up to n buckets of a locked shard, and frees the obsolete ones. The table calls it when a shard is full. The
@@ -113,7 +111,6 @@ type Config struct {
 	Self        string
 	Inc         uint64
 	Available   bool
-	Pledges     bool // true if calendar weeks, months and years use pledges
 	SkewMillis  int64
 	MaxBuckets  int           // the most buckets in all shards together
 	Past        []clock.Epoch // the periods of wall-clock time in which this node's earlier processes may have acted
@@ -186,7 +183,6 @@ type Shard struct {
 	classes [256]int32
 	// Overflows holds the overflow buckets by their rule.OverflowID.
 	Overflows map[rule.BucketID]*Bucket
-	Pledges   map[PledgeKey]Pledge
 	// RegularSweep is where Table.Sweep continues. ExtraSweep is the same for the faster pass over the buckets that cannot wait.
 	RegularSweep, ExtraSweep SweepCursor
 	// trimAt is the index in Slab at which the search for idle buckets to pack last stopped.
@@ -353,9 +349,7 @@ func overflowBucket(tb *Table, sh *Shard, id *rule.BucketID, rl rule.Rule) *Buck
 	}
 	sh.Stats.Overflow++
 	b := sh.AddOverflow(overflowID, rule.SpanOf(rl.Window), rl.Algorithm)
-	if tb.TenantsKnown.Load() {
-		b.Tenant = NoTenants
-	}
+	b.Tenant = NoTenants
 	return b
 }
 

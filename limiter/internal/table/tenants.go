@@ -64,9 +64,9 @@ func (sh *Shard) queue(kind int, tenant rule.Tenant) int {
 	return kind + DirtyLarge*int(rule.Bit(sh.room.Large(tenant)))
 }
 
-// PublicTenant returns the tenant that packets name for b. It is 0 while an older version may read them.
-func (tb *Table) PublicTenant(b *Bucket) rule.Tenant {
-	if b.Overflow || !tb.TenantsKnown.Load() {
+// PublicTenant returns the tenant that packets name for b.
+func (b *Bucket) PublicTenant() rule.Tenant {
+	if b.Overflow {
 		return 0
 	}
 	return b.Tenant

@@ -13,7 +13,7 @@ import (
 // In these cases, the short wait starts again, up to a total of roster.LongWait:
 //   - A live peer's answer is overdue. A machine or the network must be busy, and a late decision is better than a wrong one.
 //   - Fractions of a token keep arriving. A node that gives way to competing nodes has to borrow such fractions several times.
-//   - The node has no share in the window, or the request waits for a pledge (see Waiter.LongWait).
+//   - The node has no share in the window (see Waiter.LongWait).
 
 const (
 	// shortWait is the number of nanoseconds for which a request waits for a loan if the peers answer promptly on a fast network.
@@ -190,7 +190,7 @@ type ask struct {
 	RepeatFrom int64
 }
 
-// Waiter is a request that waits for a loan or a pledge.
+// Waiter is a request that waits for a loan.
 type Waiter struct {
 	waitTimer
 	// Ch receives a signal when the request should retry. Package limiter waits on it.
@@ -202,7 +202,7 @@ type Waiter struct {
 	// Waited is true once the request has been queued at a bucket.
 	Waited bool
 	// LongWait is true if the request may wait up to half a second even though the peers answer promptly. This is so if the node
-	// has no share in the window (see window/noshare.go), or if the request waits for a pledge.
+	// has no share in the window (see window/noshare.go).
 	LongWait bool
 	// Cost is the number of milliunits that the request needs from the bucket at which it is queued.
 	Cost int64

@@ -377,7 +377,7 @@ func (bs *Buckets) askTokens(
 	k.AskSilent = false
 	sh.Stats.Asks++
 	m := wire.LeaseAsk{
-		Receiver: r.Hashes[pos], TokenName: bs.withTenant(wire.TokenName{ID: b.ID, Rule: *rl}, b),
+		Receiver: r.Hashes[pos], TokenName: withTenant(wire.TokenName{ID: b.ID, Rule: *rl}, b),
 		Ask: k.AskSeq, Want: want, More: more, Content: b.Tokens.Content,
 	}
 	h := bs.Header(wire.TypeLeaseAsk, t)

@@ -84,16 +84,13 @@ func (l *claimList) remove(i int) {
 	}
 }
 
-// mayClaim reports whether this node may claim refill for b: its share is not full, and it has peers that understand claims.
+// mayClaim reports whether this node may claim refill for b: its share is not full, and it has peers.
 func (bs *Buckets) mayClaim(b *table.Bucket, ps *roster.Phases) bool {
 	if b.Tokens.Missing == 0 || b.Overflow || b.Tokens.Limit == 0 || !bs.Disabled.Keeps(rule.ClaimSpill) {
 		return false
 	}
 	r := ps.Roster()
-	if r == nil || len(r.Peers) < 2 {
-		return false
-	}
-	return r.Whole || ps.View.State.Quotas // Claims and quotas both begin with level 5.
+	return r != nil && len(r.Peers) > 1
 }
 
 // minorLack returns the most milliunits that a bucket may lack without causing claims.
@@ -210,7 +207,7 @@ func (bs *Buckets) makeClaims(to []addressedClaim, c *claim, b *table.Bucket, ps
 	free := min(c.room.until-tk.Filled, tk.Missing)
 	age := min(tk.At-c.room.since, rule.MaxRefill)
 	e := wire.RefillEntry{TokenName: tokenName(b), Birth: tk.Birth, Until: c.room.until, Age: age, Content: tk.Content}
-	e.TokenName = bs.withTenant(e.TokenName, b)
+	e.TokenName = withTenant(e.TokenName, b)
 	// wait is the time until the first share is full.
 	wait := NanosUntil(tk.Missing, 0, max(ownRate(b, ps.At(tk.At), tk.Limit), 1), b.Span.Nanos())
 	for pos, peer := range r.Peers {

@@ -115,7 +115,7 @@ func (bs *Buckets) Encode(_ *table.Shard, _ *roster.View, b *table.Bucket, t rul
 	if p.Count == 0 {
 		bs.BeginPacket(p, t)
 	}
-	name := bs.withTenant(tokenName(b), b)
+	name := withTenant(tokenName(b), b)
 	var unclaimed int64
 	if ps := bs.Governing(bs.View.Load(), t); ps != nil {
 		bs.refill(b, ps, &name.Rule, t.Mono) // The bucket has gained tokens while the update was queued.

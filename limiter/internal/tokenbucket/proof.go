@@ -210,7 +210,7 @@ func (ev *Evidence) recordTokens(b *table.Bucket, id *rule.BucketID) {
 	}
 	tk := b.Tokens
 	fileClock := tk.At + ev.TokenFile.Ahead
-	r, own := ev.TokenFile.Claim(mapped.TokenTag(id), ev.recordedTenant(b), fileClock)
+	r, own := ev.TokenFile.Claim(mapped.TokenTag(id), fileTenant(b), fileClock)
 	ps := ev.timeline.Phases.Load()
 	ownFill := NanosUntil(slowestBurst(ps, max(tk.Burst, tk.Highest))*rule.Unit, 0, tk.Limit*rule.Unit, b.Span.Nanos())
 	fill := min(max(ownFill, tk.Due-tk.At), rule.MaxRefill)

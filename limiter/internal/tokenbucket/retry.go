@@ -48,7 +48,7 @@ func (bs *Buckets) waitWithSpill(b *table.Bucket, ps *roster.Phases, need, ideal
 		return ideal // No share becomes full.
 	}
 	wait := waitWithoutSpill(b, ps, need, ideal)
-	if wait == ideal || !ps.View.State.Quotas {
+	if wait == ideal {
 		return wait
 	}
 	// If only this node's share lacks tokens, it claims them even if they are few. Peers do not know that a client waits.

@@ -7,9 +7,9 @@ import (
 )
 
 // withTenant returns the name for a packet that may make the receiver create the bucket b. The name then includes b's tenant.
-func (bs *Buckets) withTenant(name wire.TokenName, b *table.Bucket) wire.TokenName {
-	name.Tenant = bs.PublicTenant(b)
-	name.NoTenant = b.NoTenant && bs.TenantsKnown.Load()
+func withTenant(name wire.TokenName, b *table.Bucket) wire.TokenName {
+	name.Tenant = b.PublicTenant()
+	name.NoTenant = b.NoTenant
 	return name
 }
 
@@ -27,14 +27,6 @@ func (bs *Buckets) obtainNamed(sh *table.Shard, name *wire.TokenName) *table.Buc
 func (ev *Evidence) spared(b *table.Bucket, tag uint64) bool {
 	tenant := fileTenant(b)
 	return tenant != 0 && ev.TokenFile.Spares(tag, tenant)
-}
-
-// recordedTenant returns the tenant under which b is written to the token file. It is 0 while an older version may use the file.
-func (ev *Evidence) recordedTenant(b *table.Bucket) rule.Tenant {
-	if !ev.tb.TenantsKnown.Load() {
-		return 0
-	}
-	return fileTenant(b)
 }
 
 // fileTenant returns b's tenant, table.NoTenants if b is known to have none, or 0 if its tenant is unknown.

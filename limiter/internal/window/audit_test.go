@@ -246,14 +246,6 @@ func TestAudit_RefundBeforeALeave(t *testing.T) {
 	}
 }
 
-// An heir that has been written off holds no inherited share any more, but it still audits what it has spent.
-func TestAudit_FormerHeir(t *testing.T) {
-	t.Parallel()
-	if s := sim.HeirSchedule(416).Run(false); s.Failure != "" {
-		t.Error(s.Failure)
-	}
-}
-
 // lendUnit makes asker borrow a unit of the first bucket. If lost is set, the answer is lost and the donor resends its transfers.
 func lendUnit(s *sim.Sim, donor, asker *sim.SimNode, lost bool) {
 	id, rl := &s.Buckets[0].ID, s.Buckets[0].Rule

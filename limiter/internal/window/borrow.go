@@ -33,7 +33,7 @@ const unusedDivisor = 32
 // MayBorrow reports whether a request should wait for a loan. It should if, according to gossip, the peers can lend what this
 // node lacks. The parameter cost is in milliunits.
 //
-// If the node has no share or is waiting for a pledge, MayBorrow also sets w.LongWait, which lets the request wait for up to half
+// If the node has no share, MayBorrow also sets w.LongWait, which lets the request wait for up to half
 // a second. w may be nil.
 func (ws *Windows) MayBorrow(
 	sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter,
@@ -48,17 +48,11 @@ func (ws *Windows) MayBorrow(
 	}
 	r := v.Governing(b.Grid().Begin(n))
 	all := cost + b.Ask.BySubwindow[n&1] // this request, and those that already wait in subwindow n
-	if w != nil {
-		longWait := ws.waitsWithoutShare(sh, v, b, r, &s, n, c, t)
-		if !longWait && ws.Book.needsPledge(b) {
-			longWait = ws.awaitsPledge(v, b, r, &s, n, limit, all, t)
+	if w != nil && ws.waitsWithoutShare(sh, v, b, r, &s, n, c, t) {
+		if !w.Probe { // concurrent calls share a probe
+			w.LongWait = true
 		}
-		if longWait {
-			if !w.Probe { // concurrent calls share a probe
-				w.LongWait = true
-			}
-			return true
-		}
+		return true
 	}
 	own, used := ws.usedInWindow(sh, v, b, n)
 	if b.Alg == rule.SlidingWindow && own+all > limit*rule.Unit {
@@ -177,13 +171,9 @@ func advance(b *table.Bucket, r *roster.Version, n int64) int64 {
 
 // expectedDemand estimates how many more milliunits this node will need in subwindow n. The estimate follows the node's own
 // spending. In a long fixed window the node expects to spend as much again, so few loans are needed. In a short one a loss ends
-// soon, so the node takes all that the peer offers, unless it has no share in r and borrows for every client. In a window with
-// pledges all loans are small.
+// soon, so the node takes all that the peer offers, unless it has no share in r and borrows for every client.
 func expectedDemand(b *table.Bucket, r *roster.Version, n int64) int64 {
 	small := b.Limit / smallLoans * rule.Unit
-	if b.Span.Pledged() {
-		return small
-	}
 	var now, before int64
 	if w := b.Find(n); w != nil {
 		now = w.Used
@@ -280,7 +270,7 @@ func evenShare(r *roster.Version, limit int64) int64 {
 // WireName returns the value that identifies subwindow n of b in packets.
 func (ws *Windows) WireName(b *table.Bucket, n int64) wire.BucketName {
 	return wire.BucketName{
-		ID: b.ID, Rule: rule.Rule{Window: b.Span.Window(), Algorithm: b.Alg}, N: n, Tenant: ws.PublicTenant(b),
+		ID: b.ID, Rule: rule.Rule{Window: b.Span.Window(), Algorithm: b.Alg}, N: n, Tenant: b.PublicTenant(),
 	}
 }
 
@@ -373,7 +363,6 @@ func (ws *Windows) lend(
 	sh *table.Shard, v *roster.View, b *table.Bucket,
 	t rule.Instant, from uint16, h wire.Header, m *wire.AskMessage, answer *wire.AnswerMessage,
 ) {
-	ws.recoverLost(sh, v, b, m.N, m.Limit, t)
 	s := ws.evaluate(sh, v, b, m.N, m.Limit, t)
 	if s.undecided || ws.Room.Overdrawn(b.Tenant) {
 		return
@@ -392,11 +381,6 @@ func (ws *Windows) lend(
 	need := rule.CeilUnits(m.Want-(answer.Total-confirmed)) * rule.Unit
 	if ws.exceedsLowered(sh, v, b, &s, m.N, m.Limit, rule.Unit) {
 		s.available = 0 // the cluster has used up a lowered limit, even if this node's share has units left
-	}
-	if need > 0 && ws.Book.needsPledge(b) && ws.Disabled.Keeps(rule.PledgeTransfers) {
-		// If this node is removed, its heir gets all that was not pledged. A loan beyond the pledge would be spent twice.
-		pledged, _ := ws.Book.pledgedAvailable(sh, b, m.N, need, &s, t)
-		s.available = min(s.available, pledged)
 	}
 	if w := b.Ask.Waiters; w != nil {
 		// Keep the units of this node's own waiting requests if the newest of them can pass now. If it cannot, one of

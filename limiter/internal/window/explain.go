@@ -15,9 +15,6 @@ func (ws *Windows) whyUndecided(v *roster.View, c *rule.Charge, t rule.Instant) 
 		if st := ws.evaluate(sh, v, b, b.Grid().At(t.Millis), c.Rule.Limit, t); st.undecided {
 			return st.undecidedBy
 		}
-		if ws.Book.needsPledge(b) {
-			return rule.ReasonPledge
-		}
 	}
 	return rule.ReasonRoom
 }

@@ -82,14 +82,7 @@ func loanEnded(tb *table.Table, leave *roster.InheritedLeave, b *table.Bucket, n
 // holds b's usage in all windows that contain subwindow n.
 func addInheritedUsage(tb *table.Table, s *usageBySubwindow, v *roster.View, b *table.Bucket, n int64) {
 	for k := range v.InheritedLeaves {
-		if leave := &v.InheritedLeaves[k]; leave.List.OfPledges() && b.Span.Pledged() {
-			// The removed node's pledge counts as spent. Add it to s.used, which lowers the remaining units that clients are
-			// told. Do not add it to s.net, which limits this node's spending, because inheritedShare already subtracts it.
-			r := v.Governing(b.Span.Begin(n))
-			share := r.Share(rule.LowHash(&b.ID), r.Position(leave.Leaver), b.Limit) * rule.Unit
-			s.used[0] += min(taken(leave.List, b, n), share)
-			s.foreign = true
-		} else if inherits(tb, v, k, b, n) {
+		if leave := &v.InheritedLeaves[k]; inherits(tb, v, k, b, n) {
 			addHeardUsage(s, v, k, b)
 			eachInherited(leave, b, n, func(sub int64, e *roster.HandoffEntry) {
 				if sub > n && !tb.Disabled.Keeps(rule.CountSubwindowsAhead) {
@@ -138,26 +131,9 @@ func inheritedShare(tb *table.Table, v *roster.View, r *roster.Version, b *table
 	}
 	low := rule.LowHash(&b.ID)
 	for _, slot := range r.InheritedSlots {
-		if !inherits(tb, v, slot.Leave, b, n) {
-			continue
+		if inherits(tb, v, slot.Leave, b, n) {
+			sum += r.Share(low, slot.Slot, limit) * rule.Unit
 		}
-		owner := &v.InheritedLeaves[slot.Leave]
-		share := r.Share(low, slot.Slot, limit) * rule.Unit
-		if owner.List.OfPledges() && tb.Disabled.Keeps(rule.InheritUnpledged) {
-			// The removed node may have spent all that it pledged, and may even still be spending it.
-			share = max(share-taken(owner.List, b, n), 0)
-		}
-		for k := owner.Next; k >= 0 && tb.Disabled.Keeps(rule.ChargeLostHeir); k = v.InheritedLeaves[k].Next {
-			// The share came here through another heir, which was removed too. If that heir left only pledges and no counts,
-			// assume that it spent all that it pledged. Any amount above its own share came from the inherited share. For
-			// example, if its own share was 100 and it pledged 130, subtract 30.
-			heir := &v.InheritedLeaves[k]
-			if heir.List.OfPledges() && b.Span.Pledged() && b.Span.Begin(n) <= heir.LatestWindow {
-				heirsShare := r.Share(low, r.Position(heir.Leaver), limit) * rule.Unit
-				share -= max(taken(heir.List, b, n)-heirsShare, 0)
-			}
-		}
-		sum += max(share, 0)
 	}
 	return sum
 }

@@ -171,10 +171,10 @@ func TestHeir_LeaverAhead(t *testing.T) {
 }
 
 // grownToThree returns a cluster that has grown from one node to three within a sliding window. The first requests cause grants.
-func grownToThree(limit int64, level4 bool) *sim.Sim {
+func grownToThree(limit int64) *sim.Sim {
 	const subwindow = 225_000
 	rl := rule.Rule{Limit: limit, Window: 3600, Algorithm: rule.SlidingWindow}
-	s := sim.New(1, sim.SimOptions{Nodes: 1, Slots: 64, Delay: 1, Pledges: level4,
+	s := sim.New(1, sim.SimOptions{Nodes: 1, Slots: 64, Delay: 1,
 		Buckets: []sim.SimBucket{{ID: rule.NewBucketID(&[16]byte{}, "p", rl, []byte("s")), Rule: rl}}})
 	for range 2 {
 		n := s.AddNode()
@@ -212,18 +212,12 @@ func cutPowerAndRestore(s *sim.Sim, n *sim.SimNode) {
 func TestHeir_KeepsGrants(t *testing.T) {
 	t.Parallel()
 	const limit = 60
-	for _, test := range []struct {
-		name   string
-		level4 bool // an heir of the previous release cannot read grants, so the handoff has none
-		want   int
-	}{{"level 5", false, limit}, {"level 4", true, limit / 3}} {
-		s := grownToThree(limit, test.level4)
-		s.Spend(9)
-		leave(s, s.Nodes[2], s.Nodes[1])
-		leave(s, s.Nodes[1], s.Nodes[0])
-		if s.Spend(2 * limit); s.Admitted != test.want || s.Failure != "" {
-			t.Errorf("%s: %d admitted, want %d; %s", test.name, s.Admitted, test.want, s.Failure)
-		}
+	s := grownToThree(limit)
+	s.Spend(9)
+	leave(s, s.Nodes[2], s.Nodes[1])
+	leave(s, s.Nodes[1], s.Nodes[0])
+	if s.Spend(2 * limit); s.Admitted != limit || s.Failure != "" {
+		t.Errorf("%d admitted, want %d; %s", s.Admitted, limit, s.Failure)
 	}
 }
 
@@ -232,7 +226,7 @@ func TestHeir_RestoreRepeatsNoGrant(t *testing.T) {
 	t.Parallel()
 	const limit = 60
 	for _, heirLeaves := range []bool{false, true} {
-		s := grownToThree(limit, false)
+		s := grownToThree(limit)
 		s.Spend(9)
 		heir := s.Nodes[1]
 		leave(s, s.Nodes[2], heir)
@@ -254,7 +248,7 @@ func TestHeir_RestoreRepeatsNoGrant(t *testing.T) {
 func TestHeir_RestoreRepeatsNoGrantAfterAClockAhead(t *testing.T) {
 	t.Parallel()
 	const limit = 60
-	s := grownToThree(limit, false)
+	s := grownToThree(limit)
 	leaver, heir := s.Nodes[2], s.Nodes[1]
 	leaver.Offset = 100_000
 	sim.Tick(s, 1)

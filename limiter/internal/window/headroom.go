@@ -32,8 +32,8 @@ func (ws *Windows) SaveHeadroom(
 	if b.Alg == rule.TokenBucket || b.Overflow || ws.NoHeadroom {
 		return
 	}
-	// TakeHeadroom knows nothing of pledges, of usage outside b, or of lost shares.
-	if ws.Book.needsPledge(b) || !ownCountersOnly(v, b, n) || v.MayLack(g, n) {
+	// TakeHeadroom knows nothing of usage outside b, or of lost shares.
+	if !ownCountersOnly(v, b, n) || v.MayLack(g, n) {
 		return
 	}
 	// The headroom ends where a full decision would do more than count: where it would borrow in advance, make the

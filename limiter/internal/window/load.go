@@ -8,9 +8,6 @@ import (
 // Load initializes ws on tb, and rebuilds the counters from c.Restored, the records that earlier processes wrote.
 func (ws *Windows) Load(tb *table.Table, c *table.Config) {
 	ws.Table = tb
-	ws.Book.tb = tb
-	ws.Book.On = c.Pledges
-	ws.Book.Ready = make(chan struct{}, 1)
 	// A sliding window's records can have two formats. The current one (r.Sliding is true) has a count for each subwindow. The
 	// old one has a single count for the whole window. Load the current format first, because an old count is merged into the
 	// restored subwindows.
@@ -35,7 +32,7 @@ func (ws *Windows) Load(tb *table.Table, c *table.Config) {
 	}
 	self, _ := tb.Peers.Find(tb.Self)
 	for i := range c.Salvaged {
-		if !c.Pledges || !c.Salvaged[i].Span.Pledged() { // a pledge covers the same units
+		if !c.Salvaged[i].Span.Pledged() { // the log counts that node's pledge instead
 			ws.Learn(rule.Instant{}, self, &c.Salvaged[i])
 		}
 	}

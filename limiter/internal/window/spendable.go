@@ -82,10 +82,6 @@ func (ws *Windows) evaluate(
 		if w := b.Find(n); w != nil {
 			s.available = w.Earlier - w.Net() // the unused rest of a loan needs no share
 		}
-		if taken, ok := ws.Book.recoverable(sh, v, b, n, limit); ok { // a pledge bounds what the lost counters held
-			base := ownShare(b, v.Governing(g.Begin(n)), limit) - taken
-			s = spendable{base: base, available: s.available + base}
-		}
 		return s
 	}
 	r := v.Governing(g.Begin(n))

@@ -8,7 +8,7 @@
 //   - On a connected cluster, a client that stays within its limit is not refused.
 //
 // Package ledger calls this package. If a function takes a bucket, a shard or a charge, the caller holds the shard's lock. The
-// functions that process packets or pledges lock the shards themselves.
+// functions that process packets lock the shards themselves.
 //
 // Package tokenbucket has the same operations for token buckets.
 package window
@@ -30,8 +30,7 @@ import (
 // message that requests a loan. An update is a gossip message with a node's counters.
 type Windows struct {
 	*table.Table
-	Book       PledgeBook // the queue of pledges to commit, and other pledge state that belongs to no single shard
-	NoHeadroom bool       // set only by tests, to turn off the cache of decisions (see headroom.go)
+	NoHeadroom bool // set only by tests, to turn off the cache of decisions (see headroom.go)
 
 	withheld atomic.Pointer[func(node string) bool]
 
@@ -58,7 +57,6 @@ func (ws *Windows) Try(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule
 	}
 	SetLimit(b, c.Rule.Limit)
 	b.Stamps.Merge(g, t.Millis-g.Length())
-	ws.recoverLost(sh, v, b, n, c.Rule.Limit, t)
 	s := ws.evaluate(sh, v, b, n, c.Rule.Limit, t)
 	if s.undecided {
 		return rule.Undecided
@@ -71,13 +69,6 @@ func (ws *Windows) Try(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule
 	// lowered, even a free share is not enough: another node may have spent more than its new share.
 	if cost > s.available || ws.exceedsLowered(sh, v, b, &s, n, c.Rule.Limit, cost) {
 		return rule.Refused
-	}
-	if ws.Book.needsPledge(b) {
-		// If this node is removed, its heir gets all that was not pledged. Units beyond the pledge would be spent twice.
-		outcome := ws.Book.tryPledged(sh, b, n, cost, &s, t)
-		if outcome != rule.Admitted {
-			return outcome
-		}
 	}
 	win := ws.Subwindow(b, n)
 	if win == nil {

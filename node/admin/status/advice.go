@@ -392,14 +392,5 @@ func (v survey) returned(n *adminapi.NodeStatus) string {
 	if n.Allowances > 0 {
 		return ". Its allowances of " + quotasText(n.Allowances) + " are in doubt. Its return gives back what it has not spent; after its removal they count as spent"
 	}
-	var limits []string
-	for _, idle := range v.IdleShares {
-		if idle.Returns && !n.InRoster {
-			limits = append(limits, idle.Limits...)
-		}
-	}
-	if len(limits) == 0 {
-		return ""
-	}
-	return ". Its return or its removal gives back what it has not used of its share of " + strings.Join(limits, ", ")
+	return ""
 }

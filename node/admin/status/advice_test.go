@@ -77,11 +77,6 @@ func TestClusterStatus_Advice(t *testing.T) {
 		{"five", 5, func(survey) {}, 2, nil},
 		{"one of three is down", 3, func(v survey) { v.silence("c", dead, false) }, 0,
 			[]string{"c: start it again; if it or its data is permanently lost, run `sluice cluster remove c`, if possible after a new node has joined"}},
-		{"down with a share of the month", 3, func(v survey) {
-			v.silence("c", dead, false)
-			v.node("c").InRoster = false
-			v.IdleShares = []adminapi.IdleShare{{Limits: []string{"limits.user"}}, {Limits: []string{"plans.pro"}, Returns: true}}
-		}, 0, []string{"its removal gives back what it has not used of its share of plans.pro"}},
 		{"a share is lost", 3, func(v survey) { v.Level, v.Shortfalls = 5, []adminapi.Shortfall{{Cause: adminapi.CauseLost}} }, 1,
 			[]string{"`sluice limits restore --yes`"}},
 		{"a share is lost briefly", 3, func(v survey) { v.Level, v.Shortfalls = 5, []adminapi.Shortfall{{Cause: adminapi.CauseBrief}} }, 1, nil},

@@ -49,7 +49,7 @@ func (d *Departure) RemoveNode(ctx context.Context, by operator.Operator, in adm
 		}
 		d.cfg.Log.Warn("node does not leave by itself and is removed", "removed", target.ID, "error", err)
 	}
-	if lim := d.cfg.Limiter(); lim != nil && lim.Quotas() != nil {
+	if lim := d.cfg.Limiter(); lim != nil {
 		if h := lim.Quotas().Book().Holder(target.ID); h != nil {
 			answer.LostAllowances = h.Allowances
 		}
@@ -93,7 +93,7 @@ func (d *Departure) haveLeave(ctx context.Context, by operator.Operator, id stri
 			silent = 0
 		}
 		if silent == 0 && d.cfg.Clock().After(due) {
-			err := d.cfg.Network.Client().Post(ctx, id, pathDrained, struct{}{}) // older versions do not know this call
+			err := d.cfg.Network.Client().Post(ctx, id, pathDrained, struct{}{})
 			if isStillDraining(err) {
 				return err
 			}

@@ -57,7 +57,7 @@ const (
 
 // Drain returns the allowances of a node that has stopped serving. It gives up after timeout, or later if the node has many quotas.
 func Drain(ctx context.Context, timeout time.Duration, lim *limiter.Limiter, log *slog.Logger) {
-	if lim == nil || lim.Quotas() == nil {
+	if lim == nil {
 		return
 	}
 	forQuotas := min(time.Duration(lim.Quotas().Len())*drainPerQuota, longestDrain)

@@ -42,9 +42,6 @@ type rate struct {
 	configured bool
 }
 
-// pledged reports whether nodes pledge their use of the rule's windows. They do so for long quotas, until the log keeps those.
-func pledged(rule limiter.Rule) bool { return rule.IsQuota(false) }
-
 // Of returns the shares of one rule that clients cannot use.
 func (a *Account) Of(rule limiter.Rule) []limiter.Shortfall {
 	return a.under(a.State.Rosters, rule, a.seenByLimiter(rule))
@@ -62,9 +59,6 @@ func (a *Account) seenByLimiter(rule limiter.Rule) []limiter.Shortfall {
 func (a *Account) under(rosters []limiter.Roster, rule limiter.Rule, own []limiter.Shortfall) []limiter.Shortfall {
 	s := a.State
 	s.Rosters = rosters
-	if pledged(rule) {
-		s.Losses = nil // the pledges replace lost counters
-	}
 	list := s.Shortfalls(rule, a.now.UnixMilli(), func(node string) bool {
 		unheard := slices.ContainsFunc(own, func(f limiter.Shortfall) bool { return f.Holder == node && f.Reason == limiter.ReasonSilent })
 		return !slices.Contains(a.Members, node) || a.Silent(node, unheard)
@@ -237,9 +231,9 @@ func (a *Account) IdleShares() []adminapi.IdleShare {
 			continue
 		}
 		p := a.part(r, shares)
-		idle := adminapi.IdleShare{Limits: p.Limits, Percent: p.Percent, Until: p.Until, Returns: pledged(r.rule)}
+		idle := adminapi.IdleShare{Limits: p.Limits, Percent: p.Percent, Until: p.Until}
 		i := slices.IndexFunc(list, func(o adminapi.IdleShare) bool {
-			return o.Percent == idle.Percent && o.Until.Equal(idle.Until) && o.Returns == idle.Returns
+			return o.Percent == idle.Percent && o.Until.Equal(idle.Until)
 		})
 		if i >= 0 {
 			list[i].Limits = append(list[i].Limits, r.name)

@@ -1,71 +1,18 @@
 package sim
 
 import (
-	"bytes"
 	"math/rand/v2"
-	"slices"
 
 	"sluice/limiter/calendar"
-	"sluice/limiter/internal/roster"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/table"
-	"sluice/limiter/internal/window"
 )
 
-// Pledge commits n's pending pledges to the log, if n is running and reaches the log. After a restart, it first tells the ledger
-// what n had pledged before.
-func (s *Sim) Pledge(n *SimNode) {
-	if !s.opt.Pledges || !n.Up || n.paused || n.Late {
-		return
-	}
-	if n.Led.Windows.Book.Resumed.Load() == 0 {
-		n.Led.Windows.Book.ResumePledges(s.Instant(n), n.pledges, s.Horizon)
-	}
-	if n.left && !s.opt.unfenced {
-		return
-	}
-	list := n.Led.Windows.Book.NextPledges(64)
-	for _, p := range list {
-		if i := slices.IndexFunc(n.pledges, func(q rule.Pledge) bool { return q.Bucket == p.Bucket && q.Number == p.Number }); i >= 0 {
-			n.pledges[i].Units = max(n.pledges[i].Units, p.Units)
-		} else {
-			n.pledges = append(n.pledges, p)
-		}
-	}
-	n.Led.Windows.Book.Pledged(s.Instant(n), list)
-}
-
-// WriteOff makes heir inherit the part of n's shares that n has not pledged. n must have been removed from the roster, but may
-// still be running.
-func (s *Sim) WriteOff(n, heir *SimNode) {
-	if n == heir || n.left || heir.left || heir.Leaving || !heir.Up || slices.Contains(s.Members, n.Index) {
-		return
-	}
-	data, _ := window.PledgeList(n.ID, n.pledges, s.Horizon)
-	handoff, sum, err := roster.ReadHandoff(bytes.NewReader(data), 1<<20)
-	if err != nil {
-		s.fail("list: %v", err)
-		return
-	}
-	if heir.Led.AddHandoff(sum, handoff); heir.handoffs == nil {
-		heir.handoffs = map[[32]byte][]byte{}
-	}
-	heir.handoffs[sum] = data
-	n.offers = []simOffer{{heir.Index, roster.HandoffSummary{List: sum, MarkMillis: s.Horizon, Applied: uint64(len(s.Log))}}}
-	CommitLeave(s, n, 0)
-}
-
-// CalendarSchedule generates a schedule for calendar windows from a seed.
-func CalendarSchedule(seed uint64) *schedule {
-	return (&planner{rng: rand.New(rand.NewPCG(seed, 8)), p: schedule{Seed: seed}}).calendars()
-}
-
-// calendars returns a schedule for calendar windows with pledges. It has the usual faults, and also removes nodes without a
-// handoff.
+// calendars returns a schedule for calendar windows. It has the usual faults.
 func (g *planner) calendars() *schedule {
 	o := &g.p.Opt
 	*o = SimOptions{
-		Nodes: 1 + g.rng.IntN(4), Delay: 2, loss: g.pick(0, 10), Slots: g.pick(2, 64), Full: g.pick(0, table.UnpackedPerShard), Pledges: true,
+		Nodes: 1 + g.rng.IntN(4), Delay: 2, loss: g.pick(0, 10), Slots: g.pick(2, 64), Full: g.pick(0, table.UnpackedPerShard),
 	}
 	o.Skew, o.perShard, g.total = int64(g.pick(0, 900, 70_000)), g.pick(0, 0, 1), o.Nodes
 	g.rates = rates{
@@ -86,7 +33,6 @@ func (g *planner) calendars() *schedule {
 			g.add(Step{Op: opEdge, a: int64(g.pick(10, 3000, 3_600_000))})
 		case 1, 2:
 			g.add(Step{Op: OpRemove, Node: x})
-			g.add(Step{Op: opWriteOff, Node: x, other: g.rng.IntN(g.total)})
 		case 3, 4, 5:
 			g.add(Step{Op: opDrain, other: g.anyBucket()})
 		default:
@@ -97,15 +43,14 @@ func (g *planner) calendars() *schedule {
 	return &g.p
 }
 
-// HeirSchedule returns a schedule that passes the shares of a monthly limit from heir to heir. Each node spends, and then either
-// leaves or is removed without a handoff.
+// HeirSchedule returns a schedule that passes the shares of a monthly limit from heir to heir. Each node spends, and then leaves.
 func HeirSchedule(seed uint64) *schedule {
 	g := &planner{rng: rand.New(rand.NewPCG(seed, 10)), p: schedule{Seed: seed}}
 	nodes := 3 + g.rng.IntN(3)
 	g.total = nodes
 	g.rates = rates{crash: g.pick(0, 50), reboot: 70, late: g.pick(0, 30), replays: 20, refunds: g.pick(0, 200), horizons: 100}
 	rl := rule.Rule{Limit: int64(g.pick(10, 60, 200)), Window: int64(calendar.Month), Algorithm: rule.FixedWindow}
-	g.p.Opt = SimOptions{Nodes: nodes, Delay: 2, loss: g.pick(0, 10), Slots: 64, Full: g.pick(0, table.UnpackedPerShard), Pledges: true,
+	g.p.Opt = SimOptions{Nodes: nodes, Delay: 2, loss: g.pick(0, 10), Slots: 64, Full: g.pick(0, table.UnpackedPerShard),
 		Buckets: []SimBucket{{rule.NewBucketID(&[16]byte{1}, "policy", rl, nil), rl}}}
 	spend := func(node, requests int) {
 		for range requests {
@@ -131,14 +76,9 @@ func HeirSchedule(seed uint64) *schedule {
 			}
 		}
 		heir := g.pick(node+1, min(node+2, nodes-1))
-		if g.rng.IntN(2) == 0 {
-			g.add(Step{Op: OpRemove, Node: node})
-			g.add(Step{Op: opWriteOff, Node: node, other: heir})
-		} else {
-			g.add(Step{Op: opDepart, Node: node})
-			g.add(Step{Op: opHandOff, Node: node, other: heir})
-			g.add(Step{Op: opLeave, Node: node})
-		}
+		g.add(Step{Op: opDepart, Node: node})
+		g.add(Step{Op: opHandOff, Node: node, other: heir})
+		g.add(Step{Op: opLeave, Node: node})
 		if g.rng.IntN(3) == 0 {
 			g.add(Step{Op: opEdge})
 		}
