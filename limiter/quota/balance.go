@@ -94,9 +94,6 @@ type Entry struct {
 	Refund    *Refund          `cbor:"160,keyasint,omitempty"`
 }
 
-// TakenFromLevel is the cluster's level from which entries have TakenFrom.
-const TakenFromLevel = 12
-
 // The kinds of entries. A grant has one entry when it is added, and one when it can take no further cost.
 const (
 	EntryGranted   = "granted"

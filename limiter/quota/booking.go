@@ -5,9 +5,6 @@ import (
 	"slices"
 )
 
-// BookingsLevel is the level that a cluster must have before a node sends a Booking.
-const BookingsLevel = 6
-
 // BookingID orders the bookings of one node. It does not depend on the node's file, so it outlasts a power cut.
 type BookingID struct {
 	Incarnation uint64 `cbor:"1,keyasint"`

@@ -3,14 +3,6 @@ package quota
 // A fixed window can end while nodes still have some of its units, and while its requests run. So the debt that it passes on is not
 // final. The record keeps what the window had left, and corrects the debt as nodes report.
 
-// PeriodEndLevel is the level from which the rules settle what crosses the end of a window. It brings Record.Ended, Booking.Outlived,
-// Book.Behind and Book.PeriodEnded.
-const PeriodEndLevel = 9
-
-// WholeCostLevel is the level from which a cost above its advance belongs to the fixed window that has admitted the request, too.
-// It brings Record.EndedLimit.
-const WholeCostLevel = 10
-
 // roll is Tally.Roll for the window t of a record. It also sets Record.Ended.
 func (s *Rules) roll(r *Record, t *Tally, part, limit int64) {
 	if part > t.Part && t.parts == 1 && s.level >= PeriodEndLevel {

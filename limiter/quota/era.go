@@ -4,9 +4,6 @@ package quota
 // still run then. Their costs count in the allowance's total like all others, so none is lost or charged twice. The node also counts
 // them in the total Refunded: they are taken off the allowance's era, and charged to the one in Allowance.Running.
 
-// ErasLevel is the level from which an allowance of a balance remembers the era that it has left.
-const ErasLevel = 11
-
 // countBalanceTotals charges by how much the item's totals exceed those that the allowance already has.
 func (s *Rules) countBalanceTotals(r *Record, a *Allowance, it *Item) {
 	rise := max(it.Spent-a.Spent, 0)

@@ -11,9 +11,6 @@ import (
 // A record changes only with a command, and the log's time moves only with commands. So on a quiet cluster, both can be several
 // periods old. The rules in this file give such a record the bill that it would have with a request in every period.
 
-// DatesLevel is the level from which these rules apply. It brings Balance.CatchesUp, and the fields Now and Dates of commands.
-const DatesLevel = 14
-
 // maxLag is how far the log's time may be held back before commands wait for it, in milliseconds.
 const maxLag = 60 * 1000
 

@@ -4,9 +4,6 @@ import "slices"
 
 // What lost holders take of balances. Customers have paid for these units, so each loss is announced and added up.
 
-// LossesLevel is the level from which that happens.
-const LossesLevel = 7
-
 // MaxLosses is the number of BalanceLosses after which a command leaves further ones to the next command. Their events must fit
 // into one transaction.
 const MaxLosses = 64

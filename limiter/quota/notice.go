@@ -7,10 +7,6 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// NoticesLevel is the level from which notices follow a customer's requests and settlements alone, and not the nodes' other items.
-// It also brings NotEmpty.
-const NoticesLevel = 15
-
 // Notice says that a quota has reached a percentage of its limit. The record remembers that in the same command, so no retry, restart
 // or new leader can repeat or lose a notice.
 type Notice struct {

@@ -9,8 +9,6 @@ import (
 // able to return every allowance. So the state lists a holder's offers until the holder has them in its file.
 
 const (
-	// OffersLevel is the level that a cluster must have before a node accepts offers.
-	OffersLevel = 6
 	// MaxOffers bounds the list of one holder's offers.
 	MaxOffers = 1024
 	// acceptsFor is how long Sync.Accepts is valid, in milliseconds. So a dead node soon gets no more offers.

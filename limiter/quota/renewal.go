@@ -6,9 +6,6 @@ import "slices"
 // allowance for the next part. When the log's time reaches that part, the node renews its allowance from the successor without asking.
 // Its next item tells the log.
 
-// RenewalsLevel is the level that a cluster must have before a node draws ahead.
-const RenewalsLevel = 8
-
 // maxSuccessors bounds the successors of a record. In a very large cluster, a full Sync would otherwise not fit into one transaction.
 const maxSuccessors = 16
 

@@ -161,14 +161,6 @@ func Open(store Store, off Safeguards) *Rules {
 	return s
 }
 
-// TermsLevel is the level from which a cost is booked under the terms that admitted its request. It also brings negative and pooled
-// grants, RefillChange, notices for refusals, and the plan of a period.
-const TermsLevel = 6
-
-// AdvancesLevel is the level from which nodes hold the advances of quotas, and do not spend them. It also brings undated labels,
-// and Balance.ReservesByEra.
-const AdvancesLevel = 7
-
 // NewestLevel is the highest level that a cluster of this version can have. The simulators run at it.
 const NewestLevel = StrictLevel
 

@@ -40,7 +40,7 @@ func secureAccount(b *batch.Batch, c state.SecureAccount) state.Result {
 	var left []string
 	outcome := ""
 	for i, id := range c.Keys {
-		if b.Written() > securedBytes && b.Level() >= state.Level7 {
+		if b.Written() > securedBytes && b.Level() >= changesInStepsLevel {
 			left, outcome = append(left, c.Keys[i:]...), state.OutcomeMore
 			break
 		}

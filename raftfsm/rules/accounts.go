@@ -101,10 +101,10 @@ func createOrg(b *batch.Batch, c state.CreateOrg) state.Result {
 		return batch.Refuse(state.CodeNotFound)
 	case b.Has(record.Org.Key(c.Organization.ID)):
 		return batch.Refuse(state.CodeConflict)
-	case b.Level() >= state.Level3 && len(membershipsOf(b, c.OwnerID)) >= maxMemberships:
+	case b.Level() >= boundedMembershipsLevel && len(membershipsOf(b, c.OwnerID)) >= maxMemberships:
 		return batch.Refuse(state.CodeMembershipLimit)
 	}
-	if c.Actor != nil && c.Actor.KeyID != "" && b.Level() >= state.Level7 {
+	if c.Actor != nil && c.Actor.KeyID != "" && b.Level() >= tenantsOfOrganizationsLevel {
 		c.Organization.CountsFor = liveOrg(b, orgOfKey(b, c.Actor.KeyID)).Tenant()
 		if !mayImpose(b, &c.Organization, c.OwnerID) {
 			return batch.Refuse(state.CodeMembershipLimit)
@@ -158,7 +158,7 @@ func sessionEnd(s *state.Session) int64 {
 func endOne(b *batch.Batch, s *state.Session, at int64, reason string) {
 	old := *s
 	s.EndedAt, s.EndReason = max(at, 1), clip(reason, maxReason)
-	if b.Level() >= state.Level7 { // only live sessions need these, and one entry may end a thousand
+	if b.Level() >= smallerRecordsLevel { // only live sessions need these, and one entry may end a thousand
 		s.UserAgent, s.Spent = "", nil
 	}
 	saveSession(b, &old, s)
@@ -247,7 +247,7 @@ func makeRoom(b *batch.Batch, open []state.Session, limit int, at int64) int {
 		}
 	}
 	live := slices.DeleteFunc(open, expired)
-	byRefresh := b.Level() >= state.Level6
+	byRefresh := b.Level() >= sessionsByRefreshLevel
 	slices.SortFunc(live, func(x, y state.Session) int {
 		if byRefresh && x.RefreshedAt != y.RefreshedAt {
 			return cmp.Compare(x.RefreshedAt, y.RefreshedAt)
@@ -297,7 +297,7 @@ func spendToken(b *batch.Batch, c state.RefreshSession) state.Result {
 	switch {
 	case bytes.Equal(c.PresentedHash, s.RefreshHash):
 		old := *s
-		if b.Level() >= state.Level3 {
+		if b.Level() >= spentTokensLevel {
 			spend(s, c.At, c.GraceMillis)
 		}
 		s.PreviousHash, s.RefreshHash = s.RefreshHash, c.SuccessorHash
@@ -311,7 +311,7 @@ func spendToken(b *batch.Batch, c state.RefreshSession) state.Result {
 	case c.GraceMillis > 0 && len(s.PreviousHash) > 0 && bytes.Equal(c.PresentedHash, s.PreviousHash) &&
 		bytes.Equal(c.SuccessorHash, s.RefreshHash) && c.At-s.RefreshedAt <= c.GraceMillis:
 		return state.Result{Outcome: state.OutcomeReplayed, ExpiresAt: s.ExpiresAt}
-	case b.Level() >= state.Level3 && c.GraceMillis > 0 && c.Generation > 0 && spentWithin(s, c.Generation-1, c.At, c.GraceMillis):
+	case b.Level() >= spentTokensLevel && c.GraceMillis > 0 && c.Generation > 0 && spentWithin(s, c.Generation-1, c.At, c.GraceMillis):
 		return state.Result{Outcome: state.OutcomeReplayed, ExpiresAt: s.ExpiresAt, Count: int(s.Generation - c.Generation)}
 	}
 	endOne(b, s, c.At, "token_reused")
@@ -368,7 +368,7 @@ func setPassword(b *batch.Batch, c state.SetPassword) state.Result {
 	}
 	user.Unclaimed = unclaimedAfter(b, user, c.NewHash)
 	user.PasswordHash, user.RehashedFrom = c.NewHash, ""
-	if b.Level() >= state.Level7 {
+	if b.Level() >= passwordVersionsLevel {
 		user.PasswordVersion++
 		user.WrongCodes = 0
 	}

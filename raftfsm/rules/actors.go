@@ -68,7 +68,7 @@ func mayAct(b *batch.Batch, actor state.Actor, org string) (grants *[]string, ok
 
 // isRepair reports whether the actor is an operator, at a level at which operators can do all that members can.
 func isRepair(b *batch.Batch, actor state.Actor) bool {
-	return actor.Operator && b.Level() >= state.Level7
+	return actor.Operator && b.Level() >= operatorsRepairLevel
 }
 
 // boundKey returns a key with its makers' restrictions applied, and those restrictions. The key is nil if it is missing.

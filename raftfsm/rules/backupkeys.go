@@ -80,7 +80,7 @@ func importBackupKey(b *batch.Batch, row *state.BackupRow) byte {
 // hasNewerRevocation reports whether both revocations can be undone, and the copy's is the later one. Undoing the stored one must then
 // not bring the key back. Naming a key after its run leaves the time as it is. The result is false below level 9.
 func hasNewerRevocation(b *batch.Batch, key, copied *state.APIKey, cause state.Cause) bool {
-	if b.Level() < state.Level9 || !cause.Undoable() || unendedKey(b, key.ID) == nil {
+	if b.Level() < newerRevocationsLevel || !cause.Undoable() || unendedKey(b, key.ID) == nil {
 		return false
 	}
 	named := copied.RevokedAt == key.RevokedAt && cause == state.CauseSingle && revocationOf(b, key).Cause == state.CauseAllKeys
@@ -89,7 +89,7 @@ func hasNewerRevocation(b *batch.Batch, key, copied *state.APIKey, cause state.C
 
 // takeRun gives a key the run of the row whose revocation it has taken.
 func takeRun(b *batch.Batch, key *state.APIKey, row *state.BackupRow) {
-	if b.Level() < state.Level9 || row.Cause != state.CauseAllKeys {
+	if b.Level() < revocationRunsLevel || row.Cause != state.CauseAllKeys {
 		return
 	}
 	noteRun(b, key, row.Run)

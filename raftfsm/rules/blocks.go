@@ -2,7 +2,6 @@ package rules
 
 import (
 	"crypto/sha256"
-	"net/netip"
 
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
@@ -18,30 +17,6 @@ const (
 	noteIDBytes    = 12
 )
 
-// setBlock applies [state.SetBlock].
-func setBlock(b *batch.Batch, c state.SetBlock) state.Result {
-	network, err := netip.ParsePrefix(c.Block.Network)
-	if err != nil || network.Masked().String() != c.Block.Network || c.Block.ExpiresAt < 0 {
-		return batch.Refuse(state.CodeInvalid)
-	}
-	key := record.Block.Key(c.Block.Network)
-	expired, left := expiredBlocks(b, c.PruneAt)
-	deleteAll(b, expired)
-	switch exists := b.Has(key); {
-	case c.Remove && !exists:
-		return batch.Refuse(state.CodeNotFound)
-	case c.Remove:
-		b.Delete(key)
-	case !exists && left >= state.MaxBlocks:
-		return batch.Refuse(state.CodeConflict)
-	default:
-		b.Store(key, c.Block)
-	}
-	b.Touch(state.OnBlocks)
-	batch.Audit(b, c.Audit)
-	return state.Result{}
-}
-
 // setBlocks applies [state.SetBlocks].
 func setBlocks(b *batch.Batch, c state.SetBlocks) (result state.Result) {
 	networks := c.Networks.Unpack()
@@ -49,14 +24,14 @@ func setBlocks(b *batch.Batch, c state.SetBlocks) (result state.Result) {
 		return batch.Refuse(state.CodeInvalid)
 	}
 	expired, total := expiredBlocks(b, c.PruneAt)
-	if len(expired) > blockPruneStep && b.Level() >= state.Level7 {
+	if len(expired) > blockPruneStep && b.Level() >= changesInStepsLevel {
 		deleteAll(b, expired[:blockPruneStep])
 		b.Touch(state.OnBlocks)
 		return state.Result{Outcome: state.OutcomeMore}
 	}
 	deleteAll(b, expired)
 	block := record.StoredBlock{Block: c.Block}
-	if len(networks) > 1 && !c.Remove && b.Level() >= state.Level7 {
+	if len(networks) > 1 && !c.Remove && b.Level() >= smallerRecordsLevel {
 		shareNote(b, &block)
 	}
 	for _, network := range networks {

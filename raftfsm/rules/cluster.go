@@ -56,7 +56,7 @@ func putSigningKey(b *batch.Batch, c state.PutSigningKey) state.Result {
 	if newest.ID != c.PreviousID {
 		return batch.Refuse(state.CodeConflict)
 	}
-	if newest.SignsFrom > c.Key.CreatedAt && before.VerifiesTo >= c.Key.CreatedAt && b.Level() >= state.Level3 {
+	if newest.SignsFrom > c.Key.CreatedAt && before.VerifiesTo >= c.Key.CreatedAt && b.Level() >= replacedSigningKeysLevel {
 		// The newest has signed nothing: it goes, and the one before it signs on until the new one does.
 		b.Delete(record.SigningKey.Numbered(sequence))
 		before.VerifiesTo = c.PreviousVerifiesTo
@@ -153,7 +153,7 @@ func putNode(b *batch.Batch, c state.PutNode) state.Result {
 	if node.RemovedAt != 0 {
 		loseAllowances(b, node.ID)
 	}
-	if node.RemovedAt != 0 && b.Level() >= state.Level3 && !shares.Named(loadLimiter(b))[node.ID] {
+	if node.RemovedAt != 0 && b.Level() >= forgottenNodesLevel && !shares.Named(loadLimiter(b))[node.ID] {
 		forgetNode(b, node.ID)
 	}
 	b.Note(batch.ChangedCluster)
@@ -244,11 +244,11 @@ func prune(b *batch.Batch, c state.Prune) state.Result {
 	if c.RequestsBefore > 0 {
 		count += b.PruneRequests(c.RequestsBefore, limit)
 	}
-	if b.Level() >= state.Level3 {
+	if b.Level() >= forgottenNodesLevel {
 		count += pruneNodes(b, limit)
 		count += pruneInvitations(b, min(limit, maxPrunedInvitations))
 	}
-	if b.Level() >= state.Level5 { // no new pledge removes the old ones any more
+	if b.Level() >= quotasInLogLevel { // no new pledge removes the old ones any more
 		count += batch.PruneByTime(b, record.Pledge, record.TimeOf(b.Get(record.AtHorizon)), limit, func(int64, string) {})
 	}
 	return state.Result{Count: count}

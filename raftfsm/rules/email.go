@@ -61,7 +61,7 @@ func verifyEmail(b *batch.Batch, c state.VerifyEmail) state.Result {
 		}
 		takeEmail(b, c.NewEmail, take)
 		moveEmail(b, user, c.NewEmail)
-	case c.SessionID != "" && user.EmailVerified && b.Level() >= state.Level11:
+	case c.SessionID != "" && user.EmailVerified && b.Level() >= lockedAccountsLevel:
 		return batch.Refuse(state.CodeConflict)
 	}
 	markVerified(b, user)
@@ -93,7 +93,7 @@ func emailAvailable(b *batch.Batch, address string, take *state.EmailTransfer) b
 // mayLoseEmail reports false for a disabled account, whose address stays banned. A locked account is the exception, because the
 // address may be another person's.
 func mayLoseEmail(b *batch.Batch, holder *state.User) bool {
-	return holder.DisabledAt == 0 || (holder.MustVerify && b.Level() >= state.Level11)
+	return holder.DisabledAt == 0 || (holder.MustVerify && b.Level() >= lockedAccountsLevel)
 }
 
 // takeEmail takes an available address from the user who has it, if there is one. The caller gives it to another user.
@@ -117,7 +117,7 @@ func markVerified(b *batch.Batch, user *state.User) {
 // moveEmail stores a user with a new address, and frees the previous one.
 func moveEmail(b *batch.Batch, user *state.User, address string) {
 	switch {
-	case user.MustVerify && b.Level() >= state.Level11:
+	case user.MustVerify && b.Level() >= lockedAccountsLevel:
 		user.FirstEmail = "" // otherwise an import would take a stranger for the previous address's owner
 	case user.FirstEmail == "":
 		user.FirstEmail = state.HashDigest(user.Email)
@@ -137,7 +137,7 @@ func loseEmail(b *batch.Batch, user *state.User) {
 // replaceEmail sets a user's address, and drops what was known about the previous one.
 func replaceEmail(b *batch.Batch, user *state.User, address string) {
 	user.Email, user.EmailVerified, user.EmailFromProvider = address, false, false
-	if b.Level() >= state.Level10 {
+	if b.Level() >= emailVersionsLevel {
 		user.EmailVersion++
 	}
 }

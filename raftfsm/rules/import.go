@@ -38,7 +38,7 @@ func importAccounts(b *batch.Batch, c state.ImportAccounts) state.Result {
 
 func importUser(b *batch.Batch, row *state.ImportRow) byte {
 	user, org := row.User, row.Organization
-	validEmail := validName(user.Email) || (user.Email == "" && !user.EmailVerified && b.Level() >= state.Level11)
+	validEmail := validName(user.Email) || (user.Email == "" && !user.EmailVerified && b.Level() >= importsWithoutEmailLevel)
 	if !batch.ValidID(user.ID) || !validName(user.Username) || !validEmail || len(user.PasswordHash) > maxName || user.DeletedAt != 0 ||
 		!batch.ValidID(org.ID) || user.PersonalOrg != org.ID || !org.Personal || len(org.Name) > maxName || org.DeletedAt != 0 {
 		return state.RowInvalid

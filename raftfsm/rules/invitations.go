@@ -86,7 +86,7 @@ func acceptInvitation(b *batch.Batch, c state.AcceptInvitation) state.Result {
 	for _, id := range invitees {
 		dropInvitation(b, org, id)
 	}
-	if b.Level() >= state.Level11 {
+	if b.Level() >= keptInvitationsLevel {
 		c.Membership.InvitedEmail = i.Email
 	}
 	return addMember(b, state.AddMember{Membership: c.Membership, Actor: i.By, Audit: c.Audit})
@@ -146,7 +146,7 @@ func makeRoomToInvite(b *batch.Batch, org string) bool {
 	if len(invitationsTo(b, org)) < maxInvitations {
 		return true
 	}
-	if b.Level() < state.Level7 {
+	if b.Level() < endingInvitationsLevel {
 		return false
 	}
 	ended := findInvitations(b, org, func(i *state.Invitation) bool { return !i.Open(senderOf(b, i), b.At.Time) })
@@ -158,12 +158,12 @@ func makeRoomToInvite(b *batch.Batch, org string) bool {
 
 // endInvitationsOfKey ends the invitations that a key has sent. Its secret is replaced, and may have been a thief's.
 func endInvitationsOfKey(b *batch.Batch, key *state.APIKey) {
-	if b.Level() < state.Level7 {
+	if b.Level() < endingInvitationsLevel {
 		return
 	}
 	ofKey := func(i *state.Invitation) bool { return i.By.KeyID == key.ID && !i.KeyRotated }
 	for _, i := range findInvitations(b, key.OrganizationID, ofKey) {
-		if b.Level() < state.Level11 {
+		if b.Level() < keptInvitationsLevel {
 			dropInvitation(b, i.OrganizationID, i.Invitee())
 			continue
 		}

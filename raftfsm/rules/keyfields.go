@@ -119,7 +119,7 @@ func changeKeyFields(b *batch.Batch, key *state.APIKey, c *state.UpdateKey) stri
 	if before.Suspended() {
 		switch {
 		case c.Enabled != nil && *c.Enabled:
-			if b.Level() >= state.Level8 { // the revocation that has stopped these keys no longer counts them
+			if b.Level() >= revocationRecordsLevel { // the revocation that has stopped these keys no longer counts them
 				addKeys(b, liveOrg(b, key.OrganizationID), key, -1-key.Made)
 			}
 			key.Restore()

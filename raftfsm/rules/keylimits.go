@@ -11,7 +11,7 @@ import (
 // decideFields sets those fields of a new key that the rules decide. From level 3 on, the key's own limit is under the ceiling of its
 // plan.
 func decideFields(b *batch.Batch, key *state.APIKey) {
-	key.RateCapped = key.RateLimit > 0 && b.Level() >= state.Level3
+	key.RateCapped = key.RateLimit > 0 && b.Level() >= cappedLimitsLevel
 	key.Inherits, key.RestoredFrom, key.DescendantRotatedAt = 0, "", 0
 	key.RotatesItself = b.Level() >= state.KeyFamilyLevel && slices.Contains(key.Scopes, state.ScopeRotateSelf)
 	key.ChangedAt, key.GotSecrets, key.RevocableFrom, key.RotatedBy = 0, false, 0, ""

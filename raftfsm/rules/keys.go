@@ -3,7 +3,6 @@ package rules
 import (
 	"bytes"
 	"cmp"
-	"math"
 	"slices"
 	"strconv"
 
@@ -34,14 +33,14 @@ func createKey(b *batch.Batch, c state.CreateKey) state.Result {
 	if key.LastUsedAt != 0 {
 		b.Put(record.KeyUse.Key(key.ID), record.AppendTime(nil, key.LastUsedAt))
 	}
-	if b.Level() >= state.Level3 && !countKeys(b, &key, 1) {
+	if b.Level() >= countedKeysLevel && !countKeys(b, &key, 1) {
 		return batch.Refuse(state.CodeKeyLimit)
 	}
 	decideFields(b, &key)
-	if c.Actor.Operator && b.Level() >= state.Level8 {
+	if c.Actor.Operator && b.Level() >= grantedLimitsLevel {
 		grantLimit(&key, key.RateLimit, key.RateWindow)
 	}
-	if c.Actor.KeyID != "" && b.Level() >= state.Level3 {
+	if c.Actor.KeyID != "" && b.Level() >= boundKeysLevel {
 		// The maker may have got an earlier end since the change was proposed.
 		maker, _ := boundKey(b, c.Actor.KeyID)
 		key.ExpiresAt = state.Sooner(key.ExpiresAt, maker.ExpiresAt)
@@ -78,7 +77,7 @@ func uncountKey(b *batch.Batch, key *state.APIKey, alone bool) (unplaced int64) 
 	if org == nil {
 		return 0
 	}
-	if b.Level() < state.Level8 {
+	if b.Level() < revocationRecordsLevel {
 		if endedWithKey(b, key) || suspended(b, key) {
 			return 0
 		}
@@ -104,7 +103,7 @@ func addKeys(b *batch.Batch, org *state.Organization, key *state.APIKey, n int64
 		if maker == "" || k == nil {
 			break
 		}
-		if b.Level() >= state.Level8 && k.Stops(restoredFrom) {
+		if b.Level() >= revocationRecordsLevel && k.Stops(restoredFrom) {
 			if r := revocationOf(b, k); r != nil {
 				r.Stopped = max(r.Stopped+n, 0)
 				saveRevocation(b, k, r)
@@ -116,7 +115,7 @@ func addKeys(b *batch.Batch, org *state.Organization, key *state.APIKey, n int64
 			b.Touch(state.OnRecord(k.ID)) // its limit begins or ceases to be shared
 		}
 		saveKey(b, k)
-		if b.Level() < state.Level8 && suspended(b, k) {
+		if b.Level() < revocationRecordsLevel && suspended(b, k) {
 			return 0
 		}
 		maker, restoredFrom = k.CreatedBy, restoredFrom+" "+k.RestoredFrom
@@ -200,7 +199,7 @@ func updateKey(b *batch.Batch, c state.UpdateKey) state.Result {
 		// A program that repeats the scopes of an older key must not give it a new right.
 		key.RotatesItself = slices.Contains(*c.Scopes, state.ScopeRotateSelf) && (key.RotatesItself || !slices.Contains(key.Scopes, state.ScopeRotateSelf))
 	}
-	if b.Level() >= state.Level3 {
+	if b.Level() >= boundKeysLevel {
 		maker, _ := boundKey(b, key.CreatedBy)
 		key.Change(c.Scopes, c.ExpiresAt, c.Actor.KeyID == "", maker)
 	} else {
@@ -215,7 +214,7 @@ func updateKey(b *batch.Batch, c state.UpdateKey) state.Result {
 	case c.SetRateLimit && isRepair(b, c.Actor):
 		grantLimit(key, c.RateLimit, c.RateWindow)
 	case c.SetRateLimit:
-		key.ChangeLimit(c.RateLimit, c.RateWindow, b.Level() >= state.Level3)
+		key.ChangeLimit(c.RateLimit, c.RateWindow, b.Level() >= cappedLimitsLevel)
 	}
 	if c.Scopes != nil || c.ExpiresAt != nil || c.SetRateLimit {
 		b.Touch(state.OnRecord(key.ID))
@@ -352,11 +351,11 @@ func markRevoked(b *batch.Batch, key *state.APIKey, at int64, binds uint64, caus
 		return
 	}
 	made, unplaced := key.Made, int64(0)
-	if b.Level() >= state.Level3 {
+	if b.Level() >= countedKeysLevel {
 		unplaced = uncountKey(b, key, binds == 0)
 		key.Binds |= binds
 	}
-	if b.Level() >= state.Level8 {
+	if b.Level() >= revocationRecordsLevel {
 		saveRevocation(b, key, &state.Revocation{
 			KeyID: key.ID, Cause: cause, At: b.At.Time, Stopped: made - key.Made, Unplaced: unplaced,
 			RevocableFrom: key.RevocableFrom, Recoveries: recoveries(b, key),
@@ -372,7 +371,7 @@ func markRevoked(b *batch.Batch, key *state.APIKey, at int64, binds uint64, caus
 // endingSuspension returns the id of the suspension with which a key without an owner has ended. It returns "" if there is none, and
 // below level 8.
 func endingSuspension(b *batch.Batch, key *state.APIKey) string {
-	if key.Owner != "" || b.Level() < state.Level8 {
+	if key.Owner != "" || b.Level() < revocationRecordsLevel {
 		return ""
 	}
 	makers := lineageOf(b, key)
@@ -414,51 +413,4 @@ func revokeKeyBySecret(b *batch.Batch, c state.RevokeKeyBySecret) state.Result {
 	b.Touch(state.OnRecord(key.ID))
 	batch.Audit(b, events)
 	return state.Result{Count: 1}
-}
-
-// recordKeyUse is touchKeys with the address and the number of the uses.
-func recordKeyUse(b *batch.Batch, c state.RecordKeyUse) state.Result {
-	count := 0
-	for _, use := range c.Keys {
-		if !batch.ValidID(use.KeyID) {
-			continue
-		}
-		at := record.KeyUsage.Key(use.KeyID)
-		usage := batch.Load[state.KeyUsage](b, at)
-		if usage == nil { // otherwise the key exists, because both records are deleted together
-			if !b.Has(record.APIKey.Key(use.KeyID)) {
-				continue
-			}
-			usage = &state.KeyUsage{LastAt: record.TimeOf(b.Get(record.KeyUse.Key(use.KeyID)))}
-		}
-		if b.Level() >= state.Level3 {
-			// A clock that was ahead must not hide the uses after it.
-			use.At, usage.RecordedAt = min(use.At, b.At.Time), min(usage.RecordedAt, b.At.Time)
-			if usage.LastAt > b.At.Time {
-				usage.LastAt = 0
-			}
-		}
-		if use.At > usage.LastAt {
-			usage.LastAt, usage.LastIP = use.At, clip(use.IP, maxAddress)
-		}
-		usage.Count += min(max(use.Count, 0), math.MaxInt64-usage.Count)
-		usage.RecordedAt = max(usage.RecordedAt, b.At.Time)
-		b.Store(at, usage)
-		count++
-	}
-	return state.Result{Count: count}
-}
-
-func touchKeys(b *batch.Batch, c state.TouchKeys) state.Result {
-	count := 0
-	for _, use := range c.Keys {
-		if !batch.ValidID(use.KeyID) || !b.Has(record.APIKey.Key(use.KeyID)) {
-			continue
-		}
-		if at := record.KeyUse.Key(use.KeyID); record.TimeOf(b.Get(at)) < use.At {
-			b.Put(at, record.AppendTime(nil, use.At))
-			count++
-		}
-	}
-	return state.Result{Count: count}
 }

@@ -44,7 +44,7 @@ func disabledByMaker(b *batch.Batch, key *state.APIKey) bool {
 
 // noteRecipient records that the actor gets a secret of key. It changes key only if that is the actor; the caller saves it.
 func noteRecipient(b *batch.Batch, actor state.Actor, key *state.APIKey) {
-	if actor.UserID != "" && b.Level() >= state.Level7 {
+	if actor.UserID != "" && b.Level() >= notedRecipientsLevel {
 		noteUserAsRecipient(b, actor.UserID, key.OrganizationID)
 	}
 	if actor.KeyID == "" || b.Level() < state.RecoveryLevel {

@@ -12,7 +12,7 @@ func raiseLevel(b *batch.Batch, c state.RaiseLevel) state.Result {
 	if c.Level > state.Level {
 		return batch.Refuse(state.CodeInvalid)
 	}
-	if c.Level >= state.Level5 && b.Level() < state.Level5 { // the quotas move from the ledgers to the log
+	if c.Level >= quotasInLogLevel && b.Level() < quotasInLogLevel { // the quotas move from the ledgers to the log
 		beginUpgrade(b)
 	}
 	if previous := b.Level(); c.Level > previous {

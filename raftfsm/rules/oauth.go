@@ -30,7 +30,7 @@ func takeOnce(b *batch.Batch, once state.Once, session string) string {
 	}
 	forgetOnce(b)
 	used := state.OnceRecord{Kind: once.Kind, ExpiresAt: once.ExpiresAt}
-	if b.Level() >= state.Level3 {
+	if b.Level() >= sessionsOfCodesLevel {
 		used.SessionID = session
 	}
 	b.Store(key, used)
@@ -86,7 +86,7 @@ func registerIdentity(b *batch.Batch, c state.RegisterIdentity) state.Result {
 		return batch.Refuse(state.CodeIdentityTaken)
 	}
 	var holder *state.User
-	if c.TakeEmailFrom != "" && validName(c.User.Email) && b.Level() >= state.Level3 {
+	if c.TakeEmailFrom != "" && validName(c.User.Email) && b.Level() >= verifiedOwnersLevel {
 		holder = emailHolder(b, c.User.Email)
 		if holder != nil && (holder.ID != c.TakeEmailFrom || !mayLoseEmail(b, holder) || holder.OwnsEmail(identitiesOf(b, holder.ID))) {
 			holder = nil
@@ -115,7 +115,7 @@ func identitiesOf(b *batch.Batch, user string) (identities []state.Identity) {
 // keepVerified notes that a provider has verified a user's address, if that is known by an identity that is about to go.
 func keepVerified(b *batch.Batch, identity []byte) {
 	i := batch.Load[state.Identity](b, identity)
-	if i == nil || i.Email == "" || b.Level() < state.Level3 {
+	if i == nil || i.Email == "" || b.Level() < verifiedOwnersLevel {
 		return
 	}
 	if user := batch.Load[state.User](b, record.User.Key(i.UserID)); user != nil && user.Email == i.Email && !user.EmailFromProvider {

@@ -190,7 +190,7 @@ func deleteOrg(b *batch.Batch, c state.DeleteOrg) state.Result {
 
 // endOrg deletes an organization. With erase, its data does not wait for its usual time. It returns the code of a refusal, or "".
 func endOrg(b *batch.Batch, org *state.Organization, at int64, erase bool) string {
-	keepsSellers := erase || b.Level() >= state.Level8
+	keepsSellers := erase || b.Level() >= lastingSellersLevel
 	if org.Seller && keepsSellers {
 		return state.CodeConflict
 	}

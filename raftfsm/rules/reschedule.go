@@ -24,7 +24,7 @@ const (
 // reschedule moves the quotas from a key of their index on, or from the first if from is nil. Call it in the command that stores the
 // owner's new calendar.Billing.
 func reschedule(b *batch.Batch, o *state.Owner, from []byte) {
-	limit, inSteps := math.MaxInt, b.Level() >= state.Level7
+	limit, inSteps := math.MaxInt, b.Level() >= changesInStepsLevel
 	if inSteps {
 		limit = rescheduleStep + 1
 	}

@@ -81,7 +81,7 @@ func newGenerations(b *batch.Batch, c state.ResetBucket) state.Result {
 		at = min(at, now) // a clock in the future must not make a reset last for ever
 	}
 	longest := int64(maxWindow)
-	if b.Level() >= state.Level4 {
+	if b.Level() >= yearlyResetsLevel {
 		longest = leapYear
 	}
 	fresh := make(map[string]*state.Reset, len(c.Buckets))
@@ -118,7 +118,7 @@ func newGenerations(b *batch.Batch, c state.ResetBucket) state.Result {
 	}
 	total := len(kept) + len(c.Buckets)
 	if total > maxResets {
-		if b.Level() >= state.Level5 && handBack(b, kept, total-manyResets, now) > 0 {
+		if b.Level() >= handedBackResetsLevel && handBack(b, kept, total-manyResets, now) > 0 {
 			b.Note(batch.ChangedCluster | batch.ChangedResets)
 			return state.Result{Outcome: state.OutcomeNoRoom}
 		}
@@ -188,7 +188,7 @@ func handBack(b *batch.Batch, resets []*state.Reset, count int, now int64) (ende
 		if ended == count {
 			break
 		}
-		ends := r.Algorithm == 1 || r.Algorithm == 2 || r.Algorithm == 3 && b.Level() >= state.Level3
+		ends := r.Algorithm == 1 || r.Algorithm == 2 || r.Algorithm == 3 && b.Level() >= endingTokenResetsLevel
 		if r.Until != 0 || r.Owner != "" || r.At+counts(r) >= now || !ends {
 			continue
 		}

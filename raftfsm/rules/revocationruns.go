@@ -69,7 +69,7 @@ func undoRevocationRun(b *batch.Batch, c state.UndoRevocationRun) state.Result {
 
 // noteRun stores which run has revoked a key. The key has the record of a revocation. start is 0 if no recorded run has revoked it.
 func noteRun(b *batch.Batch, key *state.APIKey, start int64) {
-	if r := revocationOf(b, key); b.Level() >= state.Level9 && r.Run != start {
+	if r := revocationOf(b, key); b.Level() >= revocationRunsLevel && r.Run != start {
 		r.Run = start
 		saveRevocation(b, key, r)
 	}

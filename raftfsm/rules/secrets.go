@@ -41,9 +41,9 @@ func reseal(b *batch.Batch, c state.Reseal) state.Result {
 	}
 	lastKind := state.SealedGossipKey
 	switch {
-	case b.Level() >= state.Level10:
+	case b.Level() >= sealedCertificatesLevel:
 		lastKind = state.SealedCertificateKey
-	case b.Level() >= state.Level6:
+	case b.Level() >= sealedSeedsLevel:
 		lastKind = state.SealedSeed
 	}
 	signing := false

@@ -25,7 +25,7 @@ func loadLimiter(b *batch.Batch) state.LimiterState {
 // storeLimiter writes what loadLimiter gives.
 func storeLimiter(b *batch.Batch, limiter state.LimiterState) {
 	b.Store(record.AtLimiter, limiter)
-	if b.Level() >= state.Level3 {
+	if b.Level() >= storedHorizonLevel {
 		b.Put(record.AtHorizon, record.AppendTime(nil, limiter.Horizon))
 	}
 	b.Note(batch.ChangedCluster)

@@ -13,7 +13,7 @@ import (
 // It reports false if the command must be refused, because that owner has no room and would fill the other account's.
 func moveToNewOwner(b *batch.Batch, command state.Command) bool {
 	actor, id := storage.ChangeOf(b, command)
-	if actor.UserID == "" || b.Level() < state.Level7 {
+	if actor.UserID == "" || b.Level() < tenantsOfOrganizationsLevel {
 		return true
 	}
 	org := liveOrg(b, id)
@@ -44,7 +44,7 @@ func orgOfKey(b *batch.Batch, id string) string {
 func addMemberUnasked(b *batch.Batch, c state.AddMember) state.Result {
 	result := addMember(b, c)
 	added := result.Refused == "" && result.Replay == nil
-	if !added || c.Actor.Operator || b.Level() < state.Level7 {
+	if !added || c.Actor.Operator || b.Level() < tenantsOfOrganizationsLevel {
 		return result
 	}
 	if !mayImpose(b, liveOrg(b, c.Membership.OrganizationID), c.Membership.UserID) {

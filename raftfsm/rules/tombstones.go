@@ -20,7 +20,7 @@ const erasedOwner = "(erased)"
 
 // bury stores the tombstone of the record at a key.
 func bury(b *batch.Batch, at []byte, ending record.Ending) {
-	if b.Level() >= state.Level8 {
+	if b.Level() >= tombstonesLevel {
 		ending.At = max(b.At.Time, 1)
 		b.Store(record.TombstoneKey(at), ending)
 	}
@@ -90,7 +90,7 @@ func buryOwner(b *batch.Batch, o *state.Owner, alone bool) {
 
 // buryKey notes that a deletion has ended a key. alone is true for the deletion of its owner.
 func buryKey(b *batch.Batch, key *state.APIKey, alone bool) {
-	if b.Level() < state.Level8 {
+	if b.Level() < tombstonesLevel {
 		return
 	}
 	at := record.APIKey.Key(key.ID)
@@ -109,7 +109,7 @@ func termsDigest(key *state.APIKey) string {
 
 // remembers reports whether the state must still know how a deletion at this time has left things.
 func (e *eraser) remembers(deletedAt int64) bool {
-	return e.b.Level() >= state.Level8 && e.b.At.Time <= deletedAt+state.TombstoneMillis
+	return e.b.Level() >= tombstonesLevel && e.b.At.Time <= deletedAt+state.TombstoneMillis
 }
 
 // tombstone asks e.due too, because that is false while the leader's clock is not confirmed.
@@ -142,7 +142,7 @@ func revokeDeletedKey(b *batch.Batch, c state.RevokeDeletedKey) state.Result {
 		return batch.Refuse(state.CodeNotFound)
 	}
 	dropTombstone(b, at)
-	if !c.KeepChildren || b.Level() < state.Level9 {
+	if !c.KeepChildren || b.Level() < keptDescendantsLevel {
 		key.Binds |= state.BindsSuspension // as for a live key: the thief may have made others with it
 		saveKey(b, key)
 		b.Touch(state.OnRecord(key.ID))

@@ -15,7 +15,7 @@ func unclaimedAs(b *batch.Batch, user *state.User) string {
 
 // unclaimedAfter returns User.Unclaimed for a user who is about to get a new password. Call it before any identity is unlinked.
 func unclaimedAfter(b *batch.Batch, user *state.User, newHash string) string {
-	if b.Level() < state.Level7 || !strings.HasPrefix(newHash, state.OneTimePrefix) {
+	if b.Level() < unclaimedAccountsLevel || !strings.HasPrefix(newHash, state.OneTimePrefix) {
 		return ""
 	}
 	return unclaimedAs(b, user)

@@ -34,7 +34,7 @@ func deleteUser(b *batch.Batch, c state.DeleteUser) state.Result {
 		b.Delete(r.Key)
 	}
 	b.Delete(record.UserName.Key(user.Username))
-	if b.Level() >= state.Level3 {
+	if b.Level() >= pastNamesLevel {
 		// Applications may know the person by this name. The next one who registers it would be the same to them.
 		b.Put(record.PastNameKey(user.Username), nil)
 	}
@@ -75,14 +75,14 @@ func leaveAll(b *batch.Batch, user *state.User, at int64, byOperator bool) (coun
 		}
 		dropMembership(b, id, user.ID)
 		switch {
-		case own.Role != state.RoleOwner && b.Level() >= state.Level7: // the operators' organizations outlive their last member
+		case own.Role != state.RoleOwner && b.Level() >= lastingOrganizationsLevel: // the operators' organizations outlive their last member
 		case len(list) == 1 && org.DisabledAt != 0 && !byOperator:
 			return 0, state.CodeConflict
 		case len(list) == 1, byOperator && org.Personal:
 			if org.Personal {
 				org.Name = "" // it was the user's own
 			}
-			if b.Level() >= state.Level7 { // those of hundreds of organizations would not fit into one transaction
+			if b.Level() >= smallerRecordsLevel { // those of hundreds of organizations would not fit into one transaction
 				org.Overrides = ""
 			}
 			if code := endOrg(b, org, at, byOperator); code != "" {

@@ -13,7 +13,7 @@ const Level uint64 = Level16
 const Floor uint64 = Level15
 
 // The levels, and what each changed. Other code names a level by one of these constants. The table of commands has the level of
-// each command, and the tag "level" has that of a field. A constant such as [OwnerLevel] is an alias that a release has exported.
+// each command, and the tag "level" has that of a field. A constant such as [OwnerLevel] names one feature of a level.
 const (
 	// Level1 is the level of the builds before 0.2.0, and of a state that has no [ClusterLevel].
 	Level1 = 1

@@ -13,8 +13,6 @@ func TestLevels_OfTheLimiterAgree(t *testing.T) {
 		name      string
 		got, want uint64
 	}{
-		{"BookingsLevel", quota.BookingsLevel, Level6},
-		{"OffersLevel", quota.OffersLevel, Level6},
 		{"TermsLevel", quota.TermsLevel, Level6},
 		{"LossesLevel", quota.LossesLevel, Level7},
 		{"AdvancesLevel", quota.AdvancesLevel, Level7},
