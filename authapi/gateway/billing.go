@@ -276,7 +276,7 @@ func (b *billing) stopReading(complete bool) policy.Ending {
 	if complete {
 		a.Complete, a.Ended = true, true
 	}
-	a.Delivered, a.Unasked, a.MustState = b.delivered(), b.x.unasked(), b.x.mustState()
+	a.Delivered, a.Unasked, a.MustState = b.delivered(), b.x.unasked(), mustState(b.x.route.CompiledRoute)
 	if a.Complete && b.src != nil {
 		a.Trailer = b.src.trailer.clone()
 	}

@@ -104,7 +104,7 @@ func TestIncludeUsage_ByPath(t *testing.T) {
 		"another path":             {true, fields, "/chat", chatModel, defaultCost, "exact = true and include_usage = true"},
 		"a broken stream":          {true, fields, "/chat", events(chatText), eventCost, ""},
 		"a cost in a header":       {true, header, "/completions", chatModel, eventCost, "Compare token_prices, cost_fields or cost_header"},
-		"an upstream that ignores": {true, fields, "/completions", events(chatText + chatDone), eventCost, "may not support stream_options"},
+		"an upstream that ignores": {true, fields, "/completions", events(chatText + chatDone), defaultCost, "may not support stream_options"},
 		"without the default":      {false, fields, "/chat/completions", chatModel, eventCost, "exact = true and include_usage = true"},
 	} {
 		t.Run(name, func(t *testing.T) {
