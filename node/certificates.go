@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"sluice/node/acme"
@@ -55,11 +54,10 @@ func (c certificateCluster) Propose(ctx context.Context, cmd state.Command) (sta
 
 func (c certificateCluster) Confirmed() bool { return c.n.replica.Freshness().Confirmed() }
 
-// MayOrder waits for the level, because a proposal would raise it, and so end the time in which an upgrade can be undone.
 func (c certificateCluster) MayOrder() bool {
 	select {
 	case <-c.n.started:
-		return c.n.cluster.Leader() && c.Confirmed() && c.n.fsm.Level() >= state.Floor && !c.n.draining.Load()
+		return c.n.cluster.Leader() && c.Confirmed() && !c.n.draining.Load()
 	default:
 		return false
 	}
@@ -69,7 +67,7 @@ func (c certificateCluster) Prepare(ctx context.Context, challenge acme.Challeng
 	n, connected := c.n, map[string]acme.Setup{}
 	replies := peer.AskAllWithin(ctx, challengeTimeout, n.network.Client(), n.membership.Members(), pathChallenge, challenge, maxSetupBytes, n.domains.Prepare)
 	for _, reply := range replies {
-		if reply.Err == nil || errors.Is(reply.Err, peer.ErrNoSuchCall) {
+		if reply.Err == nil {
 			connected[reply.Node] = reply.Value
 		}
 	}

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"sluice/authapi/issuer"
@@ -29,15 +28,14 @@ func (n *Node) serveIssuerKeys(_ context.Context, asker string, w issuer.Want) (
 	return api.Credentials.Issuers().Exchange().Offer(w), nil
 }
 
-// askIssuerKeys is an [issuer.AskPeers]. It needs no leader. A member of a release without the call counts as one without keys.
+// askIssuerKeys is an [issuer.AskPeers]. It needs no leader.
 func (n *Node) askIssuerKeys(ctx context.Context, w issuer.Want) (offers []issuer.Offer, complete bool) {
 	complete = true
 	for _, reply := range peer.AskAll(ctx, n.network.Client(), n.membership.Members(), pathIssuerKeys, w, issuer.MaxOfferBytes, n.serveIssuerKeys) {
-		switch {
-		case reply.Err == nil:
+		if reply.Err == nil {
 			reply.Value.Node = reply.Node
 			offers = append(offers, reply.Value)
-		case !errors.Is(reply.Err, peer.ErrNoSuchCall):
+		} else {
 			complete = false
 		}
 	}

@@ -26,8 +26,6 @@ type Sample struct {
 	Claims           map[string][]string // as in [issuer.Sample]
 }
 
-// IsKey reports whether the caller has an API key.
-func (s *Sample) IsKey() bool { return s.Role == "" && s.Issuer == "" }
 
 // SampleOwner is the owner of a sample's key or token.
 const SampleOwner = "owner"

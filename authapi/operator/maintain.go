@@ -145,8 +145,7 @@ func (s *Service) initCluster(ctx context.Context) error {
 
 // nextAlgorithm returns the algorithm of the next signing key. changed reports whether to rotate now because of it.
 //
-// HS256 was the default of older versions, so a change from it to ES256 waits for the next rotation. It also waits until all
-// nodes are upgraded, because an older leader would change back at once.
+// HS256 was the default of older versions, so a change from it to ES256 waits for the next rotation.
 func (s *Service) nextAlgorithm(newest string) (algorithm string, changed bool) {
 	algorithm = s.cfg.Auth.SigningAlgorithm
 	if newest != credential.AlgHS256 || algorithm != credential.AlgES256 {

@@ -67,7 +67,6 @@ type Load struct {
 	Version, Commit, Fsync string
 	Nodes                  int
 	// Operators are admin listeners. The first creates the accounts and keys, and reports the cluster's size and processor time.
-	// Releases up to 0.5.0 report only their own processor time, so they need one for each node.
 	Operators []Operator
 	// APIHost is the Host of calls to Sluice's API. Set it if the cluster's api_hosts lacks the targets' hosts.
 	APIHost string

@@ -49,7 +49,7 @@ func (l *Load) usage(ctx context.Context) (readings []reading) {
 	return readings
 }
 
-// usageFromMetrics asks each admin listener about its own node, which works with any release and without a token.
+// usageFromMetrics asks each admin listener about its own node, which works without a token.
 func (l *Load) usageFromMetrics(ctx context.Context) []reading {
 	readings := make([]reading, len(l.Operators))
 	ctx, cancel := context.WithTimeout(ctx, apiclient.OperatorTimeout)

@@ -35,7 +35,7 @@ type ClusterConfig struct {
 const (
 	// defaultBuckets is the default of limits.max_buckets. One policy may fill a quarter of them.
 	defaultBuckets = 1 << 22
-	// fewKeys is a number of keys that fits the smaller default of earlier releases too.
+	// fewKeys is a number of keys that fits the default with room to spare.
 	fewKeys = 50_000
 )
 

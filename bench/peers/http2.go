@@ -52,17 +52,11 @@ func (p *plan) http2Rows() (rows []row) {
 		}
 		add("nginx", 0, nginxProxy)
 		add("Caddy", load.toCaddy, caddyProxy)
-		if p.earlierHasHTTP2 {
+		if p.earlier != "" {
 			add("earlier", 0, sluiceProxy(p.earlier))
 		}
 	}
 	return rows
-}
-
-// hasHTTP2 reports whether a binary of Sluice knows the setting http.http2. Releases up to 0.12.0 refuse it.
-func hasHTTP2(ctx context.Context, program string) (bool, error) {
-	help, err := outputOf(ctx, program, "init", "--help")
-	return strings.Contains(help, "--http2"), err
 }
 
 // overHTTP2 returns the starter of a site whose load is this transfer, sent by h2load.

@@ -83,8 +83,7 @@ type plan struct {
 	owners      int
 	ownerLimits string
 	// Of the rows "HTTPS", "HTTP/2", "memory", "two builds" and "one counter": another binary of Sluice to compare with, or "".
-	earlier         string
-	earlierHasHTTP2 bool
+	earlier string
 	// Of the rows "HTTPS" and "HTTP/2": the directory for CPU profiles, or "".
 	profiles string
 	// Of the rows "memory": the idle connections.

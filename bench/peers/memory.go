@@ -64,8 +64,7 @@ func (p *plan) measureMemory(ctx context.Context, r *row, home string) error {
 			return err
 		}
 		m.Subject = append(m.Subject, measured)
-		earlierLacksProtocol := m.transfer.http2 && !p.earlierHasHTTP2
-		if p.earlier == "" || earlierLacksProtocol {
+		if p.earlier == "" {
 			continue
 		}
 		measured, err = m.measure(ctx, p, p.earlier, home)

@@ -159,11 +159,6 @@ func (p *plan) table(ctx context.Context, stdout io.Writer, output *report.File)
 	if p.sluice, err = sluiceProgram(ctx, p, dir); err != nil {
 		return err
 	}
-	if p.earlier != "" {
-		if p.earlierHasHTTP2, err = hasHTTP2(ctx, p.earlier); err != nil {
-			return fmt.Errorf("-earlier: %w", err)
-		}
-	}
 	var done []row
 	for i, rows := range p.groups() {
 		if err = p.measureGroup(ctx, rows, filepath.Join(dir, strconv.Itoa(i))); err != nil {

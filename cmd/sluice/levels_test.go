@@ -18,7 +18,7 @@ import (
 // mayBeNumbers lists the constants that are rightly defined as a number.
 var mayBeNumbers = []string{
 	// The limiter may not import package state. TestLevels_OfTheLimiterAgree in that package checks these values.
-	"limiter/quota.BookingsLevel", "limiter/quota.OffersLevel", "limiter/quota.TermsLevel",
+	"limiter/quota.TermsLevel",
 	"limiter/quota.AdvancesLevel", "limiter/quota.LossesLevel", "limiter/quota.RenewalsLevel", "limiter/quota.PeriodEndLevel",
 	"limiter/quota.WholeCostLevel", "limiter/quota.ErasLevel", "limiter/quota.TakenFromLevel", "limiter/quota.DatesLevel",
 	"limiter/quota.NoticesLevel", "limiter/quota.StrictLevel", "limiter/quota.LateSettlementLevel", "limiter/quota.RefundLevel",
@@ -58,6 +58,8 @@ func TestSource_NamesNoOldLevel(t *testing.T) {
 			for node := range ast.Preorder(file.syntax) {
 				if name, ok := node.(*ast.SelectorExpr); ok && old[types.ExprString(name)] {
 					t.Errorf("%s names %s: every node that serves has that level", file.name, types.ExprString(name))
+				} else if ok && name.Sel.Name == "ErrNoSuchCall" {
+					t.Errorf("%s expects a peer that lacks a call: the previous release has all calls but the new ones", file.name)
 				}
 			}
 		}

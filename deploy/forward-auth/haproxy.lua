@@ -16,7 +16,7 @@ local identity = {
   "x-auth-method", "x-auth-user", "x-auth-organization", "x-auth-key", "x-auth-scopes", "x-auth-issuer", "x-auth-owner", "x-auth-metadata",
   "x-auth-environment", "x-auth-plan",
 }
--- Nodes of 0.7.0 send no address, and the role needs identity_headers.role.
+-- These are set only if the response has them. The role needs identity_headers.role.
 local optional = { "x-real-ip", "x-auth-role" }
 
 -- What the client gets of an answer, and the variables in which haproxy.cfg finds it where the request passes.

@@ -76,6 +76,6 @@ func (a *Server) retireDerivedKey(ctx context.Context) (done bool, err error) {
 		return false, err
 	}
 	return false, step(eventKeyInstalled, key.ID(), func(ring *state.GossipKeyring, nodes []memberKeyring, _ string) (bool, error) {
-		return a.installGossipKey(ring, nodes, key)
+		return a.installGossipKey(ring, key)
 	})
 }

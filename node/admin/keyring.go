@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -41,7 +40,7 @@ func (a *Server) keyringRoutes() []adminhttp.Endpoint {
 				return adminapi.KeyringChanged{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", err.Error())
 			}
 			return a.changeKeyring(r.Context(), a.keyringEvent(r, eventKeyInstalled), key.ID(), func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
-				return a.installGossipKey(ring, nodes, key)
+				return a.installGossipKey(ring, key)
 			})
 		}),
 		adminhttp.JSON(adminapi.UseGossipKey, func(r *http.Request, in adminapi.KeyringChange) (adminapi.KeyringChanged, error) {
@@ -95,12 +94,9 @@ func (a *Server) keyringStatus(nodes []memberKeyring) adminapi.KeyringStatus {
 	}
 	for _, m := range nodes {
 		node := adminapi.KeyringNode{ID: m.id, Keys: []string{}}
-		switch {
-		case errors.Is(m.err, peer.ErrNoSuchCall):
-			node.Problem = "its version does not support keyrings"
-		case m.err != nil:
+		if m.err != nil {
 			node.Problem = "does not answer: " + peer.RootCause(m.err).Error()
-		default:
+		} else {
 			version := m.reply.Version
 			node.Alive, node.Version, node.Primary, node.Problem = true, &version, m.reply.Primary, m.reply.Problem
 			node.Keys = append(node.Keys, m.reply.Keys...)
@@ -182,12 +178,7 @@ func keyringConflict(format string, args ...any) *web.AdminProblem {
 }
 
 // installGossipKey adds a key that packets are opened with from then on.
-func (a *Server) installGossipKey(ring *state.GossipKeyring, nodes []memberKeyring, key gossip.Key) (bool, error) {
-	for _, m := range nodes {
-		if errors.Is(m.err, peer.ErrNoSuchCall) {
-			return false, keyringConflict("%s runs a version that does not support keyrings, and would stop: upgrade it first", m.id)
-		}
-	}
+func (a *Server) installGossipKey(ring *state.GossipKeyring, key gossip.Key) (bool, error) {
 	if slices.ContainsFunc(ring.Keys, func(k state.GossipKey) bool { return k.ID == key.ID() }) {
 		return false, nil
 	}
@@ -269,7 +260,7 @@ type memberKeyring struct {
 
 // down reports whether neither calls nor gossip reach the member. It gets the keyring with the log when it comes back.
 func (m *memberKeyring) down() bool {
-	return m.err != nil && !m.seen && !errors.Is(m.err, peer.ErrNoSuchCall)
+	return m.err != nil && !m.seen
 }
 
 // askKeyrings asks all members at once, in their order; this node speaks for itself.

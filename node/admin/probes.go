@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"errors"
 	"net/http"
 	"slices"
 
@@ -58,9 +57,6 @@ func (a *Inquiry) askAboutProbe(ctx context.Context, path, id string, serve func
 	for _, reply := range peer.AskAll(ctx, a.network.Client(), a.membership.Members(), path, id, maxProbeReply, serve) {
 		name := cmp.Or(names[reply.Node], reply.Node)
 		switch {
-		case errors.Is(reply.Err, peer.ErrNoSuchCall):
-			all.OlderNodes = append(all.OlderNodes, name)
-			continue
 		case reply.Err != nil:
 			all.MissingNodes = append(all.MissingNodes, name)
 			continue
@@ -73,7 +69,6 @@ func (a *Inquiry) askAboutProbe(ctx context.Context, path, id string, serve func
 		}
 	}
 	slices.Sort(all.MissingNodes)
-	slices.Sort(all.OlderNodes)
 	slices.Sort(all.IncompleteNodes)
 	return all, nil
 }

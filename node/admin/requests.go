@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/base64"
-	"errors"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -113,8 +112,6 @@ func (a *Inquiry) requests(ctx context.Context, q requestsQuestion) (list admina
 	for _, reply := range peer.AskAll(ctx, a.network.Client(), a.membership.Members(), pathRequests, q, maxRequestsReply, a.serveRequests) {
 		name, page := cmp.Or(names[reply.Node], reply.Node), reply.Value
 		switch {
-		case errors.Is(reply.Err, peer.ErrNoSuchCall):
-			list.OlderNodes = append(list.OlderNodes, name)
 		case reply.Err != nil:
 			list.MissingNodes = append(list.MissingNodes, name)
 			page = requestlog.Page{} // it may be decoded in part
@@ -132,7 +129,6 @@ func (a *Inquiry) requests(ctx context.Context, q requestsQuestion) (list admina
 	}
 	slices.Sort(list.SkippedOn)
 	slices.Sort(list.MissingNodes)
-	slices.Sort(list.OlderNodes)
 	slices.SortStableFunc(list.Data, func(x, y requestlog.Record) int { return cmp.Compare(y.Nanos, x.Nanos) })
 	return list, pages
 }
@@ -140,11 +136,7 @@ func (a *Inquiry) requests(ctx context.Context, q requestsQuestion) (list admina
 // Records implements [explain.Nodes].
 func (a *Inquiry) Records(ctx context.Context, f requestlog.Filter) (found []requestlog.Record, missing []string) {
 	list, _ := a.requests(ctx, requestsQuestion{Filter: f, Limit: explain.MaxRecords})
-	missing = list.MissingNodes
-	for _, name := range list.OlderNodes {
-		missing = append(missing, name+", whose release keeps no records")
-	}
-	return list.Data[:min(len(list.Data), explain.MaxRecords)], missing
+	return list.Data[:min(len(list.Data), explain.MaxRecords)], list.MissingNodes
 }
 
 func (a *Server) listRequests(r *http.Request) (adminapi.Requests, error) {

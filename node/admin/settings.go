@@ -110,8 +110,8 @@ func rollbackTo(s state.Settings) settings.Change {
 	return settings.Change{Source: config.SettingsName(s.Version), Text: s.Text, Restores: &s.Version}
 }
 
-// document returns the name and the text of a document that an operator has sent. It removes a byte-order mark, because nodes
-// of earlier releases have to read the text too.
+// document returns the name and the text of a document that an operator has sent. It removes a byte-order mark, which would
+// count as a change of the text.
 func (a *Server) document(name, sent string) (source, text string, err error) {
 	if source, err = settings.SourceName(name); err != nil {
 		return "", "", err

@@ -24,7 +24,6 @@ import (
 const OperatorHeader = "Sluice-Operator"
 
 // The headers about a call that needs a higher level than the cluster has. Such a call raises the level, which cannot be undone.
-// Nodes of 0.7.0 and earlier ignore the first, and do not send the second.
 const (
 	// KeepLevelHeader with the value 1 in a request makes the call fail with 412 instead, so that a person can be asked.
 	KeepLevelHeader = "Sluice-Keep-Level"

@@ -49,14 +49,13 @@ type ClusterStatus struct {
 	Problems        []string `json:"problems"` // of the cluster as a whole; see also NodeStatus.Problems
 	Advice          []string `json:"advice"`   // what to do, the most urgent first; includes precautions
 	// Causes has one line for each thing that is wrong, the worst first. It sums up Problems and the nodes' problems, and is empty
-	// only if they are. It is nil from releases up to 0.6.0.
+	// only if they are.
 	Causes []string `json:"causes"`
 	// Warnings may need no action: brief losses, nodes whose stop would cost more than their part of a rate, and customers
 	// whom the settings leave out.
 	Warnings []string `json:"warnings"`
-	// Outages has a code for each of the first Warnings that names a likely outage. It is nil from releases up to 0.7.0.
-	Outages []string `json:"outages"`
-	// Callers is nil from releases up to 0.9.0.
+	// Outages has a code for each of the first Warnings that names a likely outage.
+	Outages []string      `json:"outages"`
 	Callers *CallerCounts `json:"callers,omitempty"`
 	// Shortfalls lists the lost and the unreachable parts of the rates in use. Each is among Problems or, if it is brief, among
 	// Warnings.
@@ -69,7 +68,7 @@ type ClusterStatus struct {
 	Crowding []Crowding `json:"crowding"`
 	// Webhooks lists all webhooks. Those that fail are among Problems.
 	Webhooks []Webhook `json:"webhooks"`
-	// Domains lists the names in the nodes' http.acme.domains. It is nil from releases up to 0.9.0.
+	// Domains lists the names in the nodes' http.acme.domains.
 	Domains []Domain `json:"domains"`
 	// Secrets is how secrets at rest are sealed; its problems are among Problems.
 	Secrets *SecretsStatus `json:"secrets,omitempty"`
@@ -142,8 +141,7 @@ type IdleShare struct {
 	Limits  []string  `json:"limits"` // keys of the configuration
 	Percent int       `json:"percent"`
 	Until   time.Time `json:"until"`
-	// Returns is true if removing a dead node gives the unused part of its share back before Until. That happens only
-	// during an upgrade, while quotas still have shares.
+	// Returns is always false. Programs may still read the field.
 	Returns bool `json:"returns_on_removal"`
 }
 

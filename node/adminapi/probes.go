@@ -16,7 +16,7 @@ type Probe struct {
 // ProbeGaps names the nodes that may have seen a request of a probe without reporting it.
 type ProbeGaps struct {
 	MissingNodes    []string `json:"missing_nodes"`
-	OlderNodes      []string `json:"older_nodes"`
+	OlderNodes      []string `json:"older_nodes"` // always empty
 	IncompleteNodes []string `json:"incomplete_nodes"`
 }
 

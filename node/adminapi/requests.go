@@ -20,5 +20,5 @@ type Requests struct {
 	Cursor       string              `json:"cursor"`
 	SkippedOn    []string            `json:"skipped_on"`
 	MissingNodes []string            `json:"missing_nodes"`
-	OlderNodes   []string            `json:"older_nodes"`
+	OlderNodes   []string            `json:"older_nodes"` // always empty
 }

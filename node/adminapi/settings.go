@@ -71,7 +71,7 @@ type SettingsPut struct {
 	Text            *string `json:"text"`
 	Source          string  `json:"source,omitempty"`
 	ExpectedVersion *uint64 `json:"expected_version"` // the newest that the caller knows of; 0 for none
-	// Prune agrees to SettingsPlan.Removed. Nodes up to 0.11.0 do not know it.
+	// Prune agrees to SettingsPlan.Removed.
 	Prune bool `json:"prune,omitempty"`
 }
 
@@ -89,7 +89,7 @@ type SettingsPlan struct {
 	// Notes has all warnings, and the texts of the Effects that open or refuse something. Standing repeats those that hold already.
 	Notes    []string `json:"notes"`
 	Standing []string `json:"standing,omitempty"`
-	// Effects is nil if the node runs a release up to 0.12.0. EffectsPartial means that rows are missing.
+	// EffectsPartial means that rows are missing.
 	Effects        []effects.Effect `json:"effects,omitzero"`
 	EffectsPartial bool             `json:"effects_partial,omitempty"`
 	// Removed has the live sections that the document leaves out, and then the routes, policies, plans and issuers that go: "routes.admin".

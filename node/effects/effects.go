@@ -53,7 +53,7 @@ var kinds = []string{Opens, Closes, Changes, Admits, Still}
 type Effect struct {
 	Kind string `json:"kind"`
 	Text string `json:"text"` // the heading and the line in one sentence
-	// Heading names the requests, and how bad the change is. It is "" in the rows of 0.13.0.
+	// Heading names the requests, and how bad the change is.
 	Heading  string    `json:"heading,omitempty"`
 	Line     *Line     `json:"line,omitempty"` // nil if the text leaves the row out
 	Requests []Request `json:"requests"`

@@ -54,7 +54,7 @@ func (ms *Membership) GiveUpVote(ctx context.Context) error {
 		}
 		var refused *peer.RefusedError
 		switch {
-		case err == nil, errors.As(err, &refused), errors.Is(err, peer.ErrNoSuchCall), ctx.Err() != nil:
+		case err == nil, errors.As(err, &refused), ctx.Err() != nil:
 			return err
 		case !ms.leaderExpected(ctx):
 			return errClusterStops

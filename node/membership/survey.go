@@ -18,7 +18,7 @@ type Links struct {
 	// Key 2 was used up to 0.5.0.
 }
 
-// Report is what Survey has learned from one member. Links is empty for non-voters, silent members and earlier releases.
+// Report is what Survey has learned from one member. Links is empty for non-voters and silent members.
 type Report struct {
 	MemberHello
 	Links Links

@@ -193,11 +193,7 @@ func (ms *Membership) ChangeVote(ctx context.Context, by operator.Operator, in a
 		if leader == ms.self {
 			return ms.serveVote(ctx, ms.self, req)
 		}
-		err := ms.cfg.Network.Client().Post(ctx, leader, pathVote, req)
-		if errors.Is(err, peer.ErrNoSuchCall) {
-			return &peer.RefusedError{Reason: "the leader's version does not support the call: upgrade it first"}
-		}
-		return err
+		return ms.cfg.Network.Client().Post(ctx, leader, pathVote, req)
 	})
 	if err != nil {
 		return adminapi.ChangedVote{}, err

@@ -140,8 +140,6 @@ func (e *Editor) askSettings(ctx context.Context, req settingsRequest) (notes []
 	for _, reply := range e.askMembers(ctx, req) {
 		who := e.describe(reply.Node)
 		switch {
-		case errors.Is(reply.Err, peer.ErrNoSuchCall):
-			return nil, web.NewAdminProblem(http.StatusConflict, "conflict", who+" runs a version that cannot change settings live, and would stop: upgrade it first")
 		case reply.Err != nil:
 			notes = append(notes, notAsked(who, reply.Err))
 		case len(reply.Value.Problems) > 0:

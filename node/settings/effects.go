@@ -44,5 +44,5 @@ func (lv *Live) addEffects(ctx context.Context, plan *adminapi.SettingsPlan, bef
 			warnings = append(warnings, rows[i].Text)
 		}
 	}
-	plan.Notes = slices.Insert(plan.Notes, 0, warnings...) // older commands ask about the last note
+	plan.Notes = slices.Insert(plan.Notes, 0, warnings...)
 }

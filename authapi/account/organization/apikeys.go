@@ -47,9 +47,9 @@ type KeyBody struct {
 	Descendants int64 `json:"descendants"`
 	// AffectedKeys is set only in the answer to a change that has stopped or restricted other keys.
 	AffectedKeys *AffectedKeys `json:"affected_keys"`
-	// State says whether the key works: see [state.KeyAuth.Resolve]. Nodes of earlier releases do not send it.
+	// State says whether the key works: see [state.KeyAuth.Resolve].
 	State string `json:"state,omitempty"`
-	// EffectiveLimits are the limits in force, the tightest in the long run first. Nodes of earlier releases do not send them.
+	// EffectiveLimits are the limits in force, the tightest in the long run first.
 	EffectiveLimits []EffectiveLimit `json:"effective_limits"`
 	// EffectiveScopes and EffectiveOwner are what rules and applications get. They are nil unless scopes.self_service decides them.
 	EffectiveScopes *[]string `json:"effective_scopes"`

@@ -136,8 +136,7 @@ func keyMayStillInvite(from replica.State, i *state.Invitation, now time.Time) (
 	return i.Role != state.RoleAdmin || (state.ScopeAllows(key.Scopes, "*") && key.Bounds().Networks == ""), nil
 }
 
-// IncludesEnded reads the parameter include_ended. A client must ask for ended invitations, because older clients take every listed
-// invitation for an open one.
+// IncludesEnded reads the parameter include_ended.
 func IncludesEnded(query func(name string) string) (bool, error) {
 	switch query("include_ended") {
 	case "", "false":

@@ -115,7 +115,7 @@ func (s *Service) Get(ctx context.Context, org *state.Organization, id string) (
 // ListQuery names the parameters of a list of owners.
 var ListQuery = []string{"plan", "enabled", "search", "limit", "cursor"}
 
-// PageQuery adds the parameter of [Service.Expand]. Cursors are not bound to it, so nodes of earlier releases accept them.
+// PageQuery adds the parameter of [Service.Expand]. Cursors are not bound to it.
 var PageQuery = append(slices.Clone(ListQuery), "expand")
 
 // maxSearched bounds the owners that one call reads. Parts of names have no index, so a filter goes through the list.

@@ -17,11 +17,11 @@ import (
 )
 
 // PeriodsQuery has the query parameters of the list of periods.
-var PeriodsQuery = slices.Concat(level5PeriodsQuery, level6PeriodsQuery)
+var PeriodsQuery = slices.Concat(periodsNames, periodsFilters)
 
 var (
-	level5PeriodsQuery = []string{"policy", "owner", "limit", "cursor"}
-	level6PeriodsQuery = []string{"since", "until", "closed"}
+	periodsNames   = []string{"policy", "owner", "limit", "cursor"}
+	periodsFilters = []string{"since", "until", "closed"}
 )
 
 // defaultPeriods is the default number of rows in a page of periods.
@@ -50,7 +50,7 @@ func (s *Service) handlePeriods(c *edge.Call) error {
 
 // Periods asks all nodes for their counts, and returns a page of periods. Its errors are those of [Service.Report].
 func (s *Service) Periods(ctx context.Context, r Request) (*Periods, error) {
-	cursors := r.cursors("periods", level5PeriodsQuery, level6PeriodsQuery)
+	cursors := r.cursors("periods", periodsNames, periodsFilters)
 	q, err := s.readPeriodsQuery(r, cursors)
 	if err != nil {
 		return nil, err

@@ -50,11 +50,11 @@ func (f Fields) names() (names []string) {
 
 // The query parameters of a report and of the busiest.
 var (
-	ReportQuery = slices.Concat(level4Query, level5Query)
+	ReportQuery = slices.Concat(reportNames, reportFilters)
 	TopQuery    = []string{"by", "environment", "limit"}
 
-	level4Query = []string{"since", "until", "by", "key", "owner", "environment", "limit", "cursor", "format"}
-	level5Query = []string{"key_id", "route", "tag", "policy"}
+	reportNames   = []string{"since", "until", "by", "key", "owner", "environment", "limit", "cursor", "format"}
+	reportFilters = []string{"key_id", "route", "tag", "policy"}
 )
 
 // The media types of exports.
@@ -123,7 +123,7 @@ func readQuery(r Request, now time.Time, z zones) (q query, err error) {
 	q = query{
 		organization: r.Organization, owner: p.filter("owner"), key: p.key(), route: p.filter("route"), tag: p.filter("tag"),
 		policy: p.filter("policy"), by: p.fields(byTime|bySender|byLabel, byDay|byKey), span: span{zones: z},
-		limit: p.limit(maxRows, maxRows), mediaType: p.mediaType(), cursors: r.cursors("usage", level4Query, level5Query),
+		limit: p.limit(maxRows, maxRows), mediaType: p.mediaType(), cursors: r.cursors("usage", reportNames, reportFilters),
 	}
 	q.asIDs = p.asIDs
 	q.until = p.time("until", zone, zone.HourStart(now.Unix())+hourSeconds)
@@ -146,10 +146,10 @@ func readQuery(r Request, now time.Time, z zones) (q query, err error) {
 	return q, err
 }
 
-// cursors returns the cursors of a list. If the query has none of the newer parameters, older nodes accept its cursors too.
-func (r Request) cursors(list string, names, newer []string) web.Cursors {
-	if slices.ContainsFunc(newer, r.Has) {
-		names = slices.Concat(names, newer)
+// cursors returns the cursors of a list. They are bound to the filters only if the query has one of them.
+func (r Request) cursors(list string, names, filters []string) web.Cursors {
+	if slices.ContainsFunc(filters, r.Has) {
+		names = slices.Concat(names, filters)
 	}
 	return web.NewCursors(list, r.Organization, names, r.Query)
 }

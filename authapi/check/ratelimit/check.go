@@ -72,13 +72,13 @@ func (r *checkBuffers) release() {
 	checkBufferPool.Put(r)
 }
 
-// handleCheck decides one check. For older clients it also accepts a batch.
+// handleCheck decides one check.
 func (s *Service) handleCheck(c *edge.Call) error { return s.decideBody(c, false) }
 
 // handleChecks decides a batch.
 func (s *Service) handleChecks(c *edge.Call) error { return s.decideBody(c, true) }
 
-// decideBody decides what the body asks for; batch refuses a single check.
+// decideBody decides a batch, or a single check.
 func (s *Service) decideBody(c *edge.Call, batch bool) error {
 	buf := checkBufferPool.Get().(*checkBuffers)
 	defer buf.release()
@@ -290,6 +290,9 @@ func (r *checkBuffers) asked(batch bool) (list []check, single bool, err error) 
 		r.checks[0] = r.outer
 		r.reader.n = 1
 		return r.checks[:1], true, nil
+	}
+	if !batch {
+		return nil, false, web.Invalid("checks", "is only allowed at /api/v1/limits/check-many")
 	}
 	if given&^(fieldChecks|fieldAtomic) != 0 {
 		return nil, false, web.Invalid("checks", "must be given alone: put any other limit into a separate entry")

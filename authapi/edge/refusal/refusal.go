@@ -167,9 +167,9 @@ type Filter struct {
 	Bucket limiter.BucketID `cbor:"10,keyasint,omitzero"`
 	// Mistakes also selects the requests that were wrong in themselves, such as those with a 404, 405 or 413. Only operators see them.
 	Mistakes bool `cbor:"11,keyasint,omitempty"`
-	// Issuer is that of another issuer's token. Releases up to 0.10.0 ignore it.
+	// Issuer is that of another issuer's token.
 	Issuer string `cbor:"12,keyasint,omitempty"`
-	// Distinct selects only the newest refusal of each cause, so that a flood hides no other cause. Releases up to 0.10.0 ignore it.
+	// Distinct selects only the newest refusal of each cause, so that a flood hides no other cause.
 	Distinct bool `cbor:"13,keyasint,omitempty"`
 }
 
@@ -288,7 +288,7 @@ type Refusal struct {
 	Millis int64            `json:"-" cbor:"millis"`         // At in Unix milliseconds
 	Bucket limiter.BucketID `json:"-" cbor:"bucket"`         // of Policy
 	Quota  limiter.QuotaID  `json:"-" cbor:"quota,omitzero"` // of Policy; zero if it is a rate
-	Cost   int64            `json:"-" cbor:"cost,omitempty"` // under Policy; older releases omit it
+	Cost   int64            `json:"-" cbor:"cost,omitempty"` // under Policy
 
 	ForeignOrganization string `json:"-" cbor:"foreign_organization,omitempty"` // as in Filter
 	Setting             string `json:"-" cbor:"setting,omitempty"`              // as in Note; only for operators

@@ -31,9 +31,6 @@ func (s *Service) foreignTargets(ctx context.Context, by asker, q Question) (fou
 		}
 		var refusals []refusal.Refusal
 		refusals, missing = s.refusals(ctx, by, f)
-		refusals = slices.DeleteFunc(refusals, func(r refusal.Refusal) bool { // an older node ignores this part of the filter
-			return f.ForeignOrganization != "" && r.ForeignOrganization != f.ForeignOrganization
-		})
 		if len(refusals) > 0 {
 			return splitByIssuer(kind, id, refusals, missing), missing
 		}
@@ -41,20 +38,14 @@ func (s *Service) foreignTargets(ctx context.Context, by asker, q Question) (fou
 	return nil, missing
 }
 
-// splitByIssuer returns a target for each issuer in the refusals of an id. Releases up to 0.10.0 name no issuer, so every target gets
-// their refusals.
+// splitByIssuer returns a target for each issuer in the refusals of an id.
 func splitByIssuer(kind, id string, refusals []refusal.Refusal, missing []string) (found []*target) {
 	for _, r := range refusals {
-		if r.Issuer != "" && !slices.ContainsFunc(found, func(t *target) bool { return t.issuer == r.Issuer }) {
-			found = append(found, foreign(kind, id, r.Issuer))
+		i := slices.IndexFunc(found, func(t *target) bool { return t.issuer == r.Issuer })
+		if i < 0 {
+			i, found = len(found), append(found, foreign(kind, id, r.Issuer))
 		}
-	}
-	if len(found) == 0 {
-		found = append(found, foreign(kind, id, ""))
-	}
-	for _, t := range found {
-		t.refusals = slices.DeleteFunc(slices.Clone(refusals), func(r refusal.Refusal) bool { return r.Issuer != "" && r.Issuer != t.issuer })
-		t.missing = missing
+		found[i].refusals, found[i].missing = append(found[i].refusals, r), missing
 	}
 	return found
 }

@@ -231,7 +231,7 @@ func (s *Service) textOf(ctx context.Context, by asker, hash [sha256.Size]byte) 
 	f := by.filter()
 	f.NameSHA256 = hash
 	refusals, _ := s.refusals(ctx, by, f)
-	for _, r := range refusals { // an older node ignores the filter
+	for _, r := range refusals {
 		for _, name := range []string{r.RequestID, r.UserID, r.ForeignOrganization} {
 			try(name, candidate{})
 		}

@@ -43,7 +43,7 @@ type target struct {
 	filter           refusal.Filter
 	counters         bool   // the asker may see its counters too
 	foreign          bool   // it belongs to another issuer
-	issuer           string // that one; "" if only older nodes remember the target
+	issuer           string // that one
 
 	requestID string              // if it was found as the sender of this request
 	records   []requestlog.Record // of that request

@@ -24,33 +24,31 @@ type Export interface {
 }
 
 type exportedUser struct {
-	Type        string  `json:"type"`
-	ID          string  `json:"id"`
-	Username    string  `json:"username"`
-	Email       string  `json:"email"`
-	Verified    bool    `json:"email_verified"`
-	HasPassword bool    `json:"has_password"`
-	CreatedAt   string  `json:"created_at"`
-	DisabledAt  *string `json:"disabled_at"`
-	PersonalOrg string  `json:"personal_organization_id"`
-	// KeepSellerKeys is left out if it is false, because an import of 0.11.0 refuses the field.
-	KeepSellerKeys bool `json:"keep_seller_keys,omitempty"`
+	Type           string  `json:"type"`
+	ID             string  `json:"id"`
+	Username       string  `json:"username"`
+	Email          string  `json:"email"`
+	Verified       bool    `json:"email_verified"`
+	HasPassword    bool    `json:"has_password"`
+	CreatedAt      string  `json:"created_at"`
+	DisabledAt     *string `json:"disabled_at"`
+	PersonalOrg    string  `json:"personal_organization_id"`
+	KeepSellerKeys bool    `json:"keep_seller_keys,omitempty"`
 	// Metadata is that of the personal organization, which an import makes from this line.
 	Metadata state.Metadata `json:"metadata,omitempty"`
 }
 
 type exportedOrganization struct {
-	Type      string           `json:"type"`
-	ID        string           `json:"id"`
-	Name      string           `json:"name"`
-	Personal  bool             `json:"personal"`
-	Plan      *string          `json:"plan"`
-	CreatedAt string           `json:"created_at"`
-	Metadata  state.Metadata   `json:"metadata,omitempty"`
-	Seller    bool             `json:"seller,omitempty"`
-	Overrides []owner.Override `json:"overrides,omitempty"`
-	// DisabledAt is left out if it is nil, because an import of 0.12.0 refuses the field.
-	DisabledAt *string `json:"disabled_at,omitempty"`
+	Type       string           `json:"type"`
+	ID         string           `json:"id"`
+	Name       string           `json:"name"`
+	Personal   bool             `json:"personal"`
+	Plan       *string          `json:"plan"`
+	CreatedAt  string           `json:"created_at"`
+	Metadata   state.Metadata   `json:"metadata,omitempty"`
+	Seller     bool             `json:"seller,omitempty"`
+	Overrides  []owner.Override `json:"overrides,omitempty"`
+	DisabledAt *string          `json:"disabled_at,omitempty"`
 }
 
 type exportedOwner struct {

@@ -90,11 +90,8 @@ func escapeProblem(path string) string {
 	return ""
 }
 
-// RouteTemplateProblem returns a message if path looks like a template or a regular expression, otherwise "". Such a path may
-// pass RoutePathProblem, but it is taken literally, so it would not match the intended requests.
-func RouteTemplateProblem(path string) string { return TemplateProblem(path, false) }
-
-// TemplateProblem is RouteTemplateProblem, but accepts segments "{name}" if names is true; see [Route.Template].
+// TemplateProblem returns a message if path looks like a template or a regular expression, otherwise "". Such a path may pass
+// RoutePathProblem, but it is taken literally. If names is true, segments "{name}" are accepted; see [Route.Template].
 func TemplateProblem(path string, names bool) string {
 	covers := strings.TrimSuffix(strings.TrimPrefix(path, "^"), "$")
 	template := covers != path

@@ -66,7 +66,6 @@ type ProbeRecord struct {
 	KeyID          string `json:"key_id,omitempty"`
 	UntrustedProxy string `json:"untrusted_proxy,omitempty"` // its address
 	// Client is the address for which the request has counted. TrustedProxy is the node's peer, if that may name the client.
-	// A node of 0.10.0 sends neither.
 	Client       string `json:"client,omitempty"`
 	TrustedProxy string `json:"trusted_proxy,omitempty"`
 }

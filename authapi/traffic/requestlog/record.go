@@ -28,7 +28,7 @@ type Record struct {
 	Upstream        string   `json:"upstream,omitempty"`
 	KeyID           string   `json:"key_id,omitempty"`
 	UserID          string   `json:"user_id,omitempty"`
-	Issuer          string   `json:"issuer,omitempty"` // of UserID, unless that is this cluster; releases up to 0.10.0 omit it
+	Issuer          string   `json:"issuer,omitempty"` // of UserID, unless that is this cluster
 	OrganizationID  string   `json:"organization_id,omitempty"`
 	Owner           string   `json:"owner,omitempty"`
 	Values          string   `json:"values,omitempty"` // that the caller has chosen, and policies count by
@@ -37,7 +37,7 @@ type Record struct {
 	Costs           []Cost   `json:"costs,omitempty"`
 
 	Nanos int64  `json:"-" cbor:"nanos"`           // Time in Unix nanoseconds
-	Terms *Terms `json:"-" cbor:"terms,omitempty"` // see PackedTerms; releases up to 0.9.0 omit them
+	Terms *Terms `json:"-" cbor:"terms,omitempty"` // see PackedTerms
 }
 
 // HasWholePath reports whether Path is as the client sent it.

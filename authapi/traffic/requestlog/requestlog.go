@@ -68,11 +68,11 @@ type Filter struct {
 	Route        string `cbor:"6,keyasint,omitempty"`
 	StatusFrom   int    `cbor:"7,keyasint,omitempty"` // the lowest status
 	StatusTo     int    `cbor:"8,keyasint,omitempty"` // the highest status
-	// OrBrokenOff lets a record with the code BrokenOff pass StatusFrom. Release 0.8.0 ignores it.
+	// OrBrokenOff lets a record with the code BrokenOff pass StatusFrom.
 	OrBrokenOff bool `cbor:"9,keyasint,omitempty"`
-	// WithTerms selects only the records that have Terms. Releases up to 0.9.0 ignore it.
+	// WithTerms selects only the records that have Terms.
 	WithTerms bool `cbor:"10,keyasint,omitempty"`
-	// Issuer is that of another issuer's token. Releases up to 0.10.0 ignore it.
+	// Issuer is that of another issuer's token.
 	Issuer string `cbor:"11,keyasint,omitempty"`
 }
 

@@ -123,7 +123,7 @@ func (o AuthOptions) check(r *http.Request, credential string) KeyCheck {
 	if ip.IsValid() {
 		check.IP = ip.WithZone("").String()
 	}
-	if o.Route != "" { // older nodes refuse these fields
+	if o.Route != "" {
 		check.Route, check.Method = o.Route, r.Method
 		check.IPIsProxy = ip.IsValid() && isProxy(r, ip, configured)
 	}

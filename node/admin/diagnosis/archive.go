@@ -72,10 +72,7 @@ func arrange(replies []peer.Reply[[]file], names map[string]string) (s Summary, 
 		if uses[node.Name] > 1 {
 			node.Name = plain(r.Node)
 		}
-		switch {
-		case errors.Is(r.Err, peer.ErrNoSuchCall):
-			node.Problems = append(node.Problems, "its release is too old for this command")
-		case r.Err != nil:
+		if r.Err != nil {
 			node.Problems = append(node.Problems, "did not answer: "+logging.Clip(peer.RootCause(r.Err).Error(), 200))
 		}
 		for _, f := range r.Value {

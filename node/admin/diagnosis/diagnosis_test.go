@@ -38,7 +38,7 @@ func TestCollect_BrokenSourcesSpareTheOthers(t *testing.T) {
 
 func TestArrange_EveryNodeHasItsOwnFolder(t *testing.T) {
 	names := map[string]string{"nod_1": "twin", "nod_2": "Twin", "nod_3": "", "nod_4": "..", "nod_5": "../up"}
-	replies := []peer.Reply[[]file]{{Node: "nod_0", Err: peer.ErrNoSuchCall}}
+	replies := []peer.Reply[[]file]{{Node: "nod_0", Err: peer.ErrNotSent}}
 	for id := range names {
 		replies = append(replies, peer.Reply[[]file]{Node: id, Value: []file{{Name: "../../log"}, {Name: "cpu", Error: "in use"}}})
 	}

@@ -3,7 +3,6 @@ package history
 import (
 	"cmp"
 	"context"
-	"errors"
 	"math"
 	"net/url"
 	"slices"
@@ -77,12 +76,9 @@ func (rec *Recorder) Cluster(ctx context.Context, query url.Values) (Report, err
 	}
 	for _, r := range replies {
 		node := Node{ID: r.Node, Name: names[r.Node], Facts: Facts{Disks: []Disk{}, Certificates: []Certificate{}}}
-		switch {
-		case errors.Is(r.Err, peer.ErrNoSuchCall):
-			node.Error = "its release keeps no figures"
-		case r.Err != nil:
+		if r.Err != nil {
 			node.Error = logging.Clip(peer.RootCause(r.Err).Error(), 200)
-		default:
+		} else {
 			node.Answered, node.Facts = true, r.Value.Facts
 			out.UnitsBeyondLimits = max(out.UnitsBeyondLimits, node.UnitsBeyondLimits)
 			if only == "" || only == r.Node {

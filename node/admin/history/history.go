@@ -43,7 +43,7 @@ type Facts struct {
 	Certificates      []Certificate `json:"certificates"`
 	Backup            *Backup       `json:"backup"` // nil without a schedule
 
-	// The rest is for `sluice bench`. Older releases leave it out.
+	// The rest is for `sluice bench`.
 	URL        string   `json:"url,omitempty"` // of the node's own public listener
 	APIHosts   []string `json:"api_hosts,omitempty"`
 	CPUSeconds float64  `json:"cpu_seconds,omitempty"` // since the start, including password hashes

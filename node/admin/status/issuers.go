@@ -35,7 +35,7 @@ func issuerFindings(counts []issuer.Count) (list []issuerKeys) {
 	return list
 }
 
-// issuerWarnings returns a text for each issuer whose keys a member cannot fetch. Members up to 0.14.0 do not say what they have.
+// issuerWarnings returns a text for each issuer whose keys a member cannot fetch.
 func (v survey) issuerWarnings() (texts []string) {
 	failing, holdings := map[string]bool{}, map[string][]string{}
 	for _, n := range v.Nodes {

@@ -142,7 +142,7 @@ func (v survey) reachedByOthers(n *adminapi.NodeStatus) bool {
 }
 
 // lostLeader reports whether n is not in touch with leader for a reason that only the network explains. This also finds the
-// cut links of non-voters and of earlier releases, which report none.
+// cut links of non-voters, which report none.
 func (v survey) lostLeader(n, leader *adminapi.NodeStatus) bool {
 	hello := v.seen[n.ID].Reply
 	return n.Alive && leader.Alive && v.seen[leader.ID].Reply.LeaderID == leader.ID &&

@@ -36,7 +36,7 @@ func (kr *Keyring) Report() KeyringReply {
 	return reply
 }
 
-// CallKeyring asks a peer which keys its gossip uses. An older version gives peer.ErrNoSuchCall.
+// CallKeyring asks a peer which keys its gossip uses.
 func CallKeyring(ctx context.Context, c *peer.Client, target string) (KeyringReply, error) {
 	return peer.Decode[KeyringReply](c.Do(ctx, target, http.MethodGet, pathKeyring, nil, maxKeyringAnswer))
 }

@@ -139,18 +139,6 @@ func (c *Client) Incognito() *Client {
 	return &quiet
 }
 
-func (c *Client) forward(ctx context.Context, target string, envelope []byte) (state.Result, error) {
-	text, err := c.Do(ctx, target, http.MethodPost, pathForward, envelope, state.MaxResultSize)
-	if err != nil {
-		return state.Result{}, err
-	}
-	result, err := state.DecodeResult(text)
-	if err != nil {
-		return state.Result{}, fmt.Errorf("call peer: %w", err)
-	}
-	return result, nil
-}
-
 // Barrier asks the leader for an index that covers all commits before the call. If maxDelay is 0, the entry at that index is
 // proposed after the call.
 func (c *Client) Barrier(ctx context.Context, target string, maxDelay time.Duration) (uint64, error) {

@@ -38,8 +38,6 @@ type forwardReply struct {
 type Forwarder struct {
 	base context.Context // ends with the node
 	many func(ctx context.Context, leader string, envelopes [][]byte) ([]forwardReply, error)
-	// one is the fallback for a leader whose version does not know batches.
-	one func(ctx context.Context, leader string, envelope []byte) (state.Result, error)
 
 	mu     sync.Mutex
 	queues map[string]*forwardQueue // by leader; only while something waits or is under way
@@ -47,7 +45,7 @@ type Forwarder struct {
 
 // NewForwarder returns a forwarder that calls through c. Its calls end with base.
 func NewForwarder(base context.Context, c *Client) *Forwarder {
-	return &Forwarder{base: base, many: c.forwards, one: c.forward}
+	return &Forwarder{base: base, many: c.forwards}
 }
 
 type forwardQueue struct {
@@ -150,15 +148,7 @@ func (f *Forwarder) send(leader string, batch []*forwarded) {
 		envelopes[i] = command.envelope
 	}
 	replies, err := f.many(ctx, leader, envelopes)
-	switch {
-	case errors.Is(err, ErrNoSuchCall):
-		var wg sync.WaitGroup
-		for _, command := range batch {
-			wg.Go(func() { command.result, command.err = f.one(ctx, leader, command.envelope) })
-		}
-		wg.Wait()
-		return
-	case err == nil && len(replies) != len(batch):
+	if err == nil && len(replies) != len(batch) {
 		err = errors.New("call peer: another number of answers than of commands")
 	}
 	for i, command := range batch {

@@ -123,25 +123,6 @@ func TestForwarder_OutcomesStayApart(t *testing.T) {
 	wg.Wait()
 }
 
-// TestForwarder_LeaderOfAnotherVersion falls back on calls of one command.
-func TestForwarder_LeaderOfAnotherVersion(t *testing.T) {
-	t.Parallel()
-	f := &Forwarder{
-		base: t.Context(),
-		many: func(context.Context, string, [][]byte) ([]forwardReply, error) { return nil, ErrNoSuchCall },
-		one: func(_ context.Context, leader string, envelope []byte) (state.Result, error) {
-			return state.Result{Index: uint64(envelope[0])}, nil
-		},
-	}
-	if result, err := f.Forward(t.Context(), "nod_a", []byte{7}, untilCancelled); err != nil || result.Index != 7 {
-		t.Errorf("got %+v, %v", result, err)
-	}
-	f.many = func(context.Context, string, [][]byte) ([]forwardReply, error) { return nil, nil }
-	if _, err := f.Forward(t.Context(), "nod_a", []byte{7}, untilCancelled); err == nil || errors.Is(err, ErrNotSent) {
-		t.Errorf("no answers to one command: got %v", err)
-	}
-}
-
 // TestRPC_Forwards sends commands with different ends through the wire.
 func TestRPC_Forwards(t *testing.T) {
 	t.Parallel()

@@ -374,7 +374,7 @@ func TestRPC(t *testing.T) {
 			}
 			return state.Result{Index: 7, Count: 1}, tt.err
 		}
-		result, err := rpc.forward(ctx, server.self.NodeID, []byte("envelope"))
+		result, err := forwardOne(ctx, rpc, server.self.NodeID, []byte("envelope"))
 		if !tt.ok(err) || (err == nil && result.Index != 7) {
 			t.Errorf("%s: %+v, %v", tt.name, result, err)
 		}
@@ -383,13 +383,17 @@ func TestRPC(t *testing.T) {
 		t.Error("a command beyond the limit was served")
 		return state.Result{}, nil
 	}
-	if _, err := rpc.forward(ctx, server.self.NodeID, make([]byte, state.MaxCommandSize+1)); !errors.As(err, &refused) {
+	if _, err := forwardOne(ctx, rpc, server.self.NodeID, make([]byte, maxForwardsBody+1)); !errors.As(err, &refused) {
 		t.Errorf("too large: %v, want a refusal", err)
 	}
 	id = "clu_2"
-	if _, err := rpc.forward(ctx, server.self.NodeID, []byte("x")); !errors.As(err, &refused) {
+	if _, err := forwardOne(ctx, rpc, server.self.NodeID, []byte("x")); !errors.As(err, &refused) {
 		t.Errorf("another cluster's id: %v, want a refusal", err)
 	}
+}
+
+func forwardOne(ctx context.Context, c *Client, leader string, envelope []byte) (state.Result, error) {
+	return NewForwarder(ctx, c).Forward(ctx, leader, envelope, untilCancelled)
 }
 
 func TestRPC_NobodyThere(t *testing.T) {
@@ -403,7 +407,7 @@ func TestRPC_NobodyThere(t *testing.T) {
 	client := credentials(t, "secret", "blue", time.Now)
 	rpc := &Client{http: newRPCClient(dialerOf(t, client, address)), clusterID: func() string { return "" }}
 	t.Cleanup(rpc.close)
-	if _, err := rpc.forward(t.Context(), newNodeID(), []byte("x")); !errors.Is(err, ErrNotSent) {
+	if _, err := forwardOne(t.Context(), rpc, newNodeID(), []byte("x")); !errors.Is(err, ErrNotSent) {
 		t.Errorf("nobody there: %v, want errNotSent: nothing can have happened", err)
 	}
 }

@@ -17,9 +17,8 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Paths of the calls between nodes. Bodies are CBOR, except that a forwarded command is sent as its bytes in the log.
+// Paths of the calls between nodes. Bodies are CBOR.
 const (
-	pathForward = "/v1/forward"
 	pathBarrier = "/v1/barrier"
 	pathHello   = "/v1/hello"
 	pathApplied = "/v1/applied"
@@ -182,30 +181,9 @@ func (s *Server) HandleHello(fn func(caller string) Hello) {
 // ForwardFunc applies a command that a peer has forwarded.
 type ForwardFunc = func(ctx context.Context, caller string, envelope []byte) (state.Result, error)
 
-// HandleForward registers the handler for forwarded commands, both single ones and batches.
+// HandleForward registers the handler for forwarded commands.
 func (s *Server) HandleForward(apply ForwardFunc) {
-	s.handle("POST "+pathForward, MembersAtLeader, func(w http.ResponseWriter, r *http.Request) { s.forward(w, r, apply) })
 	s.handle("POST "+pathForwards, MembersAtLeader, func(w http.ResponseWriter, r *http.Request) { s.forwards(w, r, apply) })
-}
-
-func (s *Server) forward(w http.ResponseWriter, r *http.Request, apply ForwardFunc) {
-	envelope, err := io.ReadAll(http.MaxBytesReader(w, r.Body, state.MaxCommandSize))
-	if err != nil {
-		s.fail(w, &RefusedError{Reason: "command too large or cut short"})
-		return
-	}
-	result, err := apply(r.Context(), s.caller(r), envelope)
-	if err != nil {
-		s.fail(w, err)
-		return
-	}
-	body, err := state.EncodeResult(result)
-	if err != nil {
-		s.fail(w, err)
-		return
-	}
-	w.Header().Set(headerOutcome, outcomeDone)
-	w.Write(body)
 }
 
 // HandleBarrier registers the handler for [Client.Barrier].

@@ -97,7 +97,7 @@ func (s *Service) ownReport() report {
 	return r
 }
 
-// reports asks the given members and this node. It leaves out those that do not answer, such as nodes of an earlier release.
+// reports asks the given members and this node. It leaves out those that do not answer.
 func (s *Service) reports(ctx context.Context, members []datadir.Member) (list []report) {
 	for _, r := range peer.AskAll(ctx, s.c.Network.Client(), members, pathRates, struct{}{}, maxReport, s.serveReport) {
 		if r.Err == nil {

@@ -51,7 +51,7 @@ func (c *userDisableCommand) Run(ctx context.Context, env shell.Env) error {
 	return err
 }
 
-// decide returns the request's keep_seller_keys. It is nil unless the operator has chosen, because nodes of 0.11.0 refuse the field.
+// decide returns the request's keep_seller_keys. It is nil unless the operator has chosen.
 func (c *userDisableCommand) decide(ctx context.Context, client *adminclient.Client) (*bool, error) {
 	user, err := findUserToDisable(ctx, client, c.User)
 	if err != nil {

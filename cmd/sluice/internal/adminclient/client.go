@@ -226,7 +226,7 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 	if c.Public {
 		req.Header.Set("Accept", "application/json") // its lists would otherwise come as NDJSON
 		req.Header.Set(web.HeaderOwnCall, "1")
-		req.Header.Set("User-Agent", "sluice") // with Go's default, a node takes the command for that of 0.11.0, and sends no warnings
+		req.Header.Set("User-Agent", "sluice")
 	}
 	if kind != "" {
 		req.Header.Set("Content-Type", kind)
@@ -366,8 +366,7 @@ func mayChange(to Target, query url.Values) bool {
 	return to.Method() != http.MethodGet && query.Get("dry_run") != "true"
 }
 
-// fromSluice reports whether an answer has the marks of Sluice's public API. An application behind a proxy usually lacks one,
-// and so does one behind a node that is too old to know [web.HeaderOwnCall].
+// fromSluice reports whether an answer has the marks of Sluice's public API. An application behind a proxy usually lacks one.
 func fromSluice(h http.Header) bool {
 	return h.Get("X-Content-Type-Options") != "" && (h.Get("X-Request-Id") != "" || h.Get("X-RateLimit-Limit") != "")
 }

@@ -95,8 +95,6 @@ func (c *RestoreCommand) ask(ctx context.Context, env shell.Env, path string) er
 	}
 	preview, _, err := c.send(ctx, env, path, url.Values{"dry_run": {"true"}, "replace": {c.YesReplace}})
 	switch {
-	case err != nil && strings.Contains(err.Error(), "dry_run is unknown"): // a node before 0.8.0
-		return nil
 	case err != nil || len(preview.Warnings()) == 0:
 		return err
 	case !c.Force && (preview.Lost != nil || preview.SettingsConflicts != nil):

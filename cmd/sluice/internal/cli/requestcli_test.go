@@ -76,7 +76,7 @@ func TestRequests_FollowOutlivesARestart(t *testing.T) {
 	t.Parallel()
 	var calls atomic.Int32
 	address := clitest.Listener(t, func(w http.ResponseWriter, r *http.Request) {
-		list := adminapi.Requests{MissingNodes: []string{"down"}, OlderNodes: []string{"old"}}
+		list := adminapi.Requests{MissingNodes: []string{"down"}}
 		switch fmt.Sprint(calls.Add(1), r.URL.Query().Get("after")) {
 		case "1":
 			list.Data, list.Cursor = []requestlog.Record{{RequestID: "b"}, {RequestID: "a"}}, "x"
@@ -97,7 +97,7 @@ func TestRequests_FollowOutlivesARestart(t *testing.T) {
 	if got := strings.Join(requestIDs(t, stdout), ""); got != "abcd" || code != cli.ExitFailed {
 		t.Errorf("got %q and the code %d, want abcd and a failure", got, code)
 	}
-	for _, want := range []string{"no response from down", "release on old", "trying again", "responds again", "restarted may have been missed", "the end after y"} {
+	for _, want := range []string{"no response from down", "trying again", "responds again", "restarted may have been missed", "the end after y"} {
 		if strings.Count(stderr, want) != 1 {
 			t.Errorf("got %q, want %q once", stderr, want)
 		}

@@ -66,7 +66,7 @@ func (c keyClient) rewrite(ctx context.Context, id string, write func(keyClient,
 		if err != nil {
 			return err
 		}
-		if tag == refused { // the refusal had another cause, such as a cluster that is too old for If-Match
+		if tag == refused { // the refusal had another cause
 			tag = ""
 		}
 		err = write(c, present)
@@ -109,7 +109,7 @@ type shownKey struct {
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (k *shownKey) UnmarshalJSON(text []byte) error {
-	k.raw, k.Enabled = append(k.raw[:0], text...), true // older nodes do not send "enabled"
+	k.raw = append(k.raw[:0], text...)
 	return json.Unmarshal(text, &k.keyFields)
 }
 

@@ -160,17 +160,13 @@ func explainEmpty(ctx context.Context, env shell.Env, client keyClient, given st
 }
 
 func (k *shownKey) state() string {
-	switch end, err := time.Parse(time.RFC3339, shell.TextOf(k.ExpiresAt)); {
+	switch {
 	case k.RevokedAt != nil:
 		return "revoked " + *k.RevokedAt
 	case !k.Enabled && k.State != "expired":
 		return "disabled by " + shell.TextOf(k.DisabledBy)
-	case k.State != "":
-		return k.State
-	case err == nil && !end.After(time.Now()): // nodes of earlier releases send no state
-		return "expired"
 	}
-	return "enabled"
+	return k.State
 }
 
 func (k *shownKey) write(w io.Writer) error {

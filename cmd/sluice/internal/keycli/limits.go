@@ -147,12 +147,6 @@ func keyLimitText(k *operator.Key) string {
 			parts = append(parts, text)
 		}
 	}
-	if parts == nil { // the node is of an earlier release
-		if k.RateLimit == nil {
-			return "the plan's limit"
-		}
-		parts = []string{k.RateLimit.String()}
-	}
 	text := "limit " + strings.Join(parts, ", and ")
 	if k.AbovePlan {
 		text += " (above its plan)"

@@ -188,7 +188,7 @@ func (c *keyUsageCommand) locate(ctx context.Context, env shell.Env, client keyC
 	return public.For(org), err
 }
 
-// columnsIfUsed returns the fields if any object has a figure other than 0 in one of them. An older node may not send them.
+// columnsIfUsed returns the fields if any object has a figure other than 0 in one of them.
 func columnsIfUsed(objects []map[string]json.RawMessage, fields ...string) []string {
 	for _, o := range objects {
 		for _, field := range fields {

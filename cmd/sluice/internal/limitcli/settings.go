@@ -136,7 +136,7 @@ func (c *settingsApplyCommand) Run(ctx context.Context, env shell.Env) error {
 	return change(ctx, env, &c.Flags, adminapi.SettingsCheck{Text: &text, Source: source}, "Apply this",
 		func(ctx context.Context, client *adminclient.Client, plan *adminapi.SettingsPlan) (adminapi.SettingsApplied, error) {
 			put := adminapi.SettingsPut{Text: &text, Source: source, ExpectedVersion: &plan.Version}
-			put.Prune = plan.NeedsPrune && (c.Prune || client.Asks()) // only if it is needed, because older nodes refuse the field
+			put.Prune = plan.NeedsPrune && (c.Prune || client.Asks())
 			return adminclient.Call(ctx, client, adminapi.PutSettings, put)
 		})
 }

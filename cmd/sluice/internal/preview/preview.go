@@ -42,11 +42,7 @@ func Write(w io.Writer, env shell.Env, p *adminapi.SettingsPlan) {
 			fmt.Fprintf(w, "! %s\n", note)
 		}
 	}
-	switch {
-	case len(p.Changes) == 0:
-	case p.Effects == nil:
-		fmt.Fprintln(w, "the effects are not known, because the node runs an earlier release")
-	default:
+	if len(p.Changes) > 0 {
 		WriteEffects(w, env, p.Effects, p.EffectsPartial)
 	}
 }

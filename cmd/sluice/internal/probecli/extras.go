@@ -192,8 +192,5 @@ func judgeExtras(trials []*trial, trusted []string) (findings []finding, doubts 
 	note(func(t *trial) bool { return t.addressBelieved() && t.probeTrusted(trusted) },
 		"The probe's own address is in trusted_proxies, so it cannot tell whether clients can forge theirs. "+
 			"Repeat it from another address, or check that your proxy sets X-Forwarded-For.")
-	note(func(t *trial) bool {
-		return slices.ContainsFunc(t.keyless.Records, func(r requestlog.ProbeRecord) bool { return r.Client == "" })
-	}, "A node is too old to tell whether clients can forge their address. Repeat the probe after its upgrade.")
 	return findings, doubts
 }

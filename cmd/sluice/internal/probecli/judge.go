@@ -128,7 +128,6 @@ func judgeNodes(gaps []adminapi.ProbeGaps) (findings []finding) {
 	var all adminapi.ProbeGaps
 	for _, g := range gaps {
 		all.MissingNodes = append(all.MissingNodes, g.MissingNodes...)
-		all.OlderNodes = append(all.OlderNodes, g.OlderNodes...)
 		all.IncompleteNodes = append(all.IncompleteNodes, g.IncompleteNodes...)
 	}
 	var named []string
@@ -139,7 +138,6 @@ func judgeNodes(gaps []adminapi.ProbeGaps) (findings []finding) {
 			findings = append(findings, finding{Code: code, Problem: problem + ", so the probe cannot tell what they have checked", Cure: cure, Cases: nodes})
 		}
 	}
-	add(all.OlderNodes, "node_too_old", "these nodes run a release that is too old for the probe", "Upgrade them, and repeat the probe.")
 	add(all.MissingNodes, "node_missing", "these nodes did not respond", askStatus)
 	add(all.IncompleteNodes, "records_lost", "these nodes have not kept all records",
 		"Repeat the probe in a minute. The nodes have restarted, or too many probes run at once.")
@@ -242,7 +240,7 @@ func decided(r requestlog.ProbeRecord) bool {
 	return r.Admitted || !slices.Contains([]int{http.StatusMisdirectedRequest, http.StatusServiceUnavailable}, r.Status)
 }
 
-// clientOf returns the zero address if the node is too old to report the client.
+// clientOf returns the zero address if the record names no client.
 func clientOf(r requestlog.ProbeRecord) netip.Addr {
 	client, _ := netip.ParseAddr(r.Client)
 	return client

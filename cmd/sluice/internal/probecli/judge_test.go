@@ -77,7 +77,6 @@ func TestJudge(t *testing.T) {
 		"a missing node may have checked":       {status: 200, gaps: missing, want: "node_missing"},
 		"a missing node may have admitted":      {status: 200, records: records{check(503, sent)}, gaps: missing, want: "undecided node_missing"},
 		"a missing node excuses no refusal":     {status: 200, records: records{refused}, gaps: missing, want: "refusal_ignored node_missing"},
-		"an old node":                           {status: 200, gaps: gaps{{OlderNodes: node2}, {OlderNodes: node2}}, want: "node_too_old"},
 		"a restart":                             {status: 200, gaps: gaps{{}, {IncompleteNodes: node2}}, want: "records_lost"},
 		"a node that missed the announcement":   {status: 200, gaps: gaps{{MissingNodes: node2}, {IncompleteNodes: node2}}, want: "node_missing"},
 		"a node that got the announcement late": {status: 200, gaps: gaps{{MissingNodes: node2}, {}}, want: "node_missing"},

@@ -3,16 +3,13 @@ package probecli
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
 	"slices"
 	"sync"
 	"time"
 
 	"sluice/authapi/traffic/requestlog"
-	"sluice/authapi/web"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/node/adminapi"
 )
@@ -103,9 +100,6 @@ func (p *prober) sendRest(ctx context.Context, trials []*trial) {
 func (p *prober) begin(ctx context.Context) (adminapi.ProbeBegun, error) {
 	p.id, p.marked = rand.Text(), nil
 	begun, err := adminclient.Call(ctx, p.admin, adminapi.BeginProbe, adminapi.Probe{ID: p.id})
-	if problem, ok := errors.AsType[*web.AdminProblem](err); ok && problem.Status == http.StatusNotFound {
-		return begun, fmt.Errorf("the node at %s runs a release that is too old for the probe: upgrade all nodes first", p.admin.Name)
-	}
 	// A node that has missed the announcement may have received it late, and would then take its records for complete.
 	p.gaps = append(p.gaps, begun.ProbeGaps)
 	return begun, err

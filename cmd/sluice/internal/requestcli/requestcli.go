@@ -133,7 +133,7 @@ func isFinal(err error) bool {
 type printer struct {
 	stdout, stderr io.Writer
 	json           bool
-	missing, older []string // as in the previous list
+	missing        []string // as in the previous list
 }
 
 func (p *printer) say(format string, args ...any) {
@@ -160,10 +160,7 @@ func (p *printer) print(list *adminapi.Requests) error {
 	if names := without(list.MissingNodes, p.missing); names != "" {
 		p.say("no response from %s: the requests there are missing", names)
 	}
-	if names := without(list.OlderNodes, p.older); names != "" {
-		p.say("the release on %s has no request log: the requests there are missing", names)
-	}
-	p.missing, p.older = list.MissingNodes, list.OlderNodes
+	p.missing = list.MissingNodes
 	return nil
 }
 

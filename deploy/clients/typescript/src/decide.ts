@@ -106,7 +106,6 @@ export async function byCredential(
   const ip = addressOf(request.ip);
   const check: KeyCheck = { credential, scope: options.scope, cost: options.cost, ip };
   if (options.route) {
-    // Older nodes refuse these fields.
     check.route = options.route;
     check.method = method;
     if (ip && isProxy(ip, headers, sender())) check.ip_is_proxy = true;

@@ -37,7 +37,7 @@ export interface UpdateOptions extends CallOptions {
   ifMatch?: string;
 }
 
-/** A record with the value of its `ETag`. Older nodes send none. */
+/** A record with the value of its `ETag`. */
 export type Tagged<T> = T & { etag?: string };
 
 interface Call extends IdempotentOptions, UpdateOptions {

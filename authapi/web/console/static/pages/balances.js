@@ -20,7 +20,7 @@ function entriesCall(id, cursor, limit) {
 
 export const balances = component((/** @type {{org: string, owner?: string, keyID?: string, mayGrant: boolean}} */ { org, owner, keyID, mayGrant }) => {
   const { data, error } = useData(() => loadBalances({ organization_id: org, owner, key_id: keyID }), [org, owner, keyID]);
-  if (!data) return error?.passing && failure(error); // a cluster that is being upgraded has no balances
+  if (!data) return error?.passing && failure(error);
   const control = owner && mayGrant && newBalance({ org, owner, taken: data.data.map((b) => b.policy) });
   if (!data.data.length) return control && card('Balances', small('None. A balance holds credits that the owner has paid for in advance.'), control);
   return data.data.map(({ id, policy }, i) => balance({ key: id, id, policy, mayGrant, control: i === 0 && control }));

@@ -35,9 +35,8 @@ export const latestRequests = (filter, status = '') => isOperator() && card('Lat
 const list = component((/** @type {{filter: Filter, limit: number}} */ { filter, limit }) => {
   const { org, ...rest } = filter;
   const state = useData(() => admin('GET /v1/requests', { query: { organization_id: org, ...rest, limit } }).send(), filter);
-  return loaded(state, ({ data, more, since, missing_nodes, older_nodes }) => [
+  return loaded(state, ({ data, more, since, missing_nodes }) => [
     missing_nodes.length > 0 && note(`No response from ${missing_nodes.join(', ')}. The requests there are missing.`, 'warn'),
-    older_nodes.length > 0 && note(`The release on ${older_nodes.join(', ')} keeps no records. The requests there are missing.`, 'warn'),
     data.length ? table('Requests', data, [
       ['Time', 4.6, (r) => [time(r.time), small(r.node)]],
       ['Request', 7.4, (r) => [r.request_id ? link(target(r), to('why', { subject: r.request_id, kind: 'request' })) : target(r), small(r.route && `route ${r.route}`)], 'wide'],
@@ -58,7 +57,7 @@ const target = (r) => isolated([r.method, r.path].filter(Boolean).join(' ') || '
 /** @param {RequestRecord} r */
 const statusTag = ({ status, code }) => tag(String(status), status >= 500 ? 'bad' : status >= 400 || code ? 'warn' : 'good');
 
-/** A user without an organization belongs to another issuer, which older nodes do not name. @param {Pick<RequestRecord, 'key_id' | 'user_id' | 'organization_id' | 'issuer'>} r */
+/** A user without an organization belongs to another issuer. @param {Pick<RequestRecord, 'key_id' | 'user_id' | 'organization_id' | 'issuer'>} r */
 export function caller({ key_id, user_id, organization_id, issuer }) {
   if (key_id) return named(key_id);
   return user_id && (organization_id && !issuer ? named(user_id) : [isolated(user_id), issuer && small(issuer)]);

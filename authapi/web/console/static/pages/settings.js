@@ -32,8 +32,7 @@ function block(rows) {
 }
 
 /** The same cards as the command prints, with the worst at the end. @param {SettingsPlan} plan */
-function effectsOf({ effects, effects_partial: partial }) {
-  if (!effects) return note('The effects are not known, because this node runs an earlier release.', 'warn');
+function effectsOf({ effects = [], effects_partial: partial }) {
   /** @type {Effect[][]} */
   const blocks = [];
   for (const row of effects.filter((e) => e.line).sort((a, b) => (a.line?.order ?? 0) - (b.line?.order ?? 0))) {
@@ -42,7 +41,6 @@ function effectsOf({ effects, effects_partial: partial }) {
   }
   return [
     partial && note(prose('Not all effects could be computed in time. `sluice settings effects FILE --config NODE.toml` has no time limit.'), 'bad'),
-    effects.filter((e) => !e.heading).reverse().map((e) => note(`${e.kind}: ${e.text}`)), // from a node of 0.13.0, behind the same address
     blocks.map(block),
   ];
 }
@@ -88,7 +86,7 @@ export const settings = component(() => {
   const [checked, setChecked] = useState(/** @type {{text: string, plan: SettingsPlan, all?: boolean} | null} */ (null));
   const { error, run } = useAction();
   return [heading('Settings'), loaded(state, ([now, { data: versions }]) => {
-    const current = now.in_force ?? now.text; // a balancer may reach a node of an earlier release
+    const current = now.in_force ?? now.text;
     const { text, from } = edited ?? { text: current, from: now.version };
     /** @param {number} version */
     const overtaken = (version) => version !== from && note(`Version ${version} was applied while you edited version ${from}. Your text would replace it.`, 'bad');

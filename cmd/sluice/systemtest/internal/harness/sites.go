@@ -1,7 +1,6 @@
 package harness
 
 import (
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -93,11 +92,7 @@ var TodaysFiles = ShippedFiles(Repository)
 // GuideSite returns the nginx site of the guide, for one node.
 func (f ShippedFiles) GuideSite(t *testing.T) string {
 	t.Helper()
-	guide := "docs/protect/nginx.md"
-	if _, err := os.Stat(filepath.Join(string(f), guide)); err != nil {
-		guide = "docs/protect/proxies.md" // where releases up to 0.11.0 have the site
-	}
-	_, rest, _ := strings.Cut(string(ReadFile(t, filepath.Join(string(f), guide))), "```diff\n")
+	_, rest, _ := strings.Cut(string(ReadFile(t, filepath.Join(string(f), "docs/protect/nginx.md"))), "```diff\n")
 	diff, _, _ := strings.Cut(rest, "```")
 	return regexp.MustCompile(`(?m)^\+`).ReplaceAllString(diff, "")
 }
