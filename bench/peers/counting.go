@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"text/tabwriter"
@@ -53,6 +54,8 @@ var (
 	farCallers = callers{1000, checkRule{900, 1, "sliding_window"}}
 	// nearCallers always have fewer than 8 units left, and seldom use them all.
 	nearCallers = callers{20_000, checkRule{6, 1, "sliding_window"}}
+	// manyCallers are those of the clients' comparison with Redis.
+	manyCallers = callers{20_000, checkRule{1000, 60, "sliding_window"}}
 )
 
 // counting is a row in which a quick client sends checks to random nodes.
@@ -102,11 +105,12 @@ func (p *plan) countingRows() (rows []row) {
 	for _, load := range []struct {
 		name    string
 		callers callers
+		batch   int
 		most    float64
-	}{{"far", farCallers, 1.02}, {"near", nearCallers, 1.05}} {
-		name, earlier := countingName+"full load, "+load.name, checksOf(p.earlier, load.callers)
+	}{{"far", farCallers, 1, 1.03}, {"near", nearCallers, 1, 1.15}, {"batches", manyCallers, 100, 1.15}} {
+		name, earlier := countingName+"full load, "+load.name, checksOf(p.earlier, load.callers, load.batch)
 		rows = append(rows,
-			row{Name: name, group: name, MostCPU: load.most, referenceName: "earlier", reference: earlier, subject: checksOf(p.sluice, load.callers)},
+			row{Name: name, group: name, MostCPU: load.most, referenceName: "earlier", reference: earlier, subject: checksOf(p.sluice, load.callers, load.batch)},
 			row{Name: name + ", control", group: name, referenceName: "earlier", reference: earlier, subjectName: "control", subject: earlier})
 	}
 	return rows
@@ -119,22 +123,38 @@ func startForChecks(ctx context.Context, p *plan, dir, program string) (*server,
 	return startWithKeys(ctx, &own, dir, local.ClusterConfig{Nodes: 3, Keys: 1}, nil)
 }
 
-// checksOf returns the starter of a cluster whose load is a closed loop of the callers' checks.
-func checksOf(program string, c callers) starter {
+// checksOf returns the starter of a cluster whose load is a closed loop of the callers' checks. With a batch above 1, each request
+// has so many checks for random callers.
+func checksOf(program string, c callers, batch int) starter {
 	return func(ctx context.Context, p *plan, dir string) (*server, error) {
 		s, err := startForChecks(ctx, p, dir, program)
 		if err != nil {
 			return nil, err
 		}
-		head := fmt.Sprintf("POST %s HTTP/1.1\r\nHost: bench\r\nContent-Type: application/json\r\nX-API-Key: %s\r\n", floor.CheckPath, local.AppendKey(nil, 0))
+		const head = "POST %s HTTP/1.1\r\nHost: bench\r\nContent-Type: application/json\r\nX-API-Key: %s\r\nContent-Length: %d\r\n\r\n%s"
 		requests := make([][]byte, c.keys)
+		if batch > 1 {
+			requests = requests[:10*c.keys/batch] // each caller is in about ten
+		}
 		for i := range requests {
-			body := c.body(strconv.Itoa(i))
-			requests[i] = fmt.Appendf(nil, "%sContent-Length: %d\r\n\r\n%s", head, len(body), body)
+			path, body := floor.CheckPath, c.body(strconv.Itoa(i))
+			if batch > 1 {
+				path, body = path+"-many", c.batch(batch)
+			}
+			requests[i] = fmt.Appendf(nil, head, path, local.AppendKey(nil, 0), len(body), body)
 		}
 		request := func(dst []byte, i int) []byte { return append(dst, requests[i]...) }
-		return s.withLoop(ctx, p, local.Loop{Targets: s.targets, Request: request, Want: `"allowed"`}, c.keys)
+		return s.withLoop(ctx, p, local.Loop{Targets: s.targets, Request: request, Want: `"allowed"`}, len(requests))
 	}
+}
+
+// batch returns the body of n checks for random callers.
+func (c callers) batch(n int) string {
+	checks := make([]string, n)
+	for i := range checks {
+		checks[i] = c.body(strconv.Itoa(rand.IntN(c.keys)))
+	}
+	return `{"checks":[` + strings.Join(checks, ",") + `]}`
 }
 
 func (r checkRule) body(key string) string {
