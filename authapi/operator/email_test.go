@@ -2,6 +2,7 @@ package operator_test
 
 import (
 	"bytes"
+	"errors"
 	"strings"
 	"testing"
 
@@ -46,6 +47,25 @@ func TestImport_VerifiesOnlyTheAccountsThatItCreates(t *testing.T) {
 	}
 	wantVerified(other, "ada", true)
 	wantVerified(other, "bob", false)
+}
+
+// With open sign-up and no mail, a stranger can register a colleague's address before an operator adds that colleague.
+func TestOperators_GiveNoRoleToAnUnprovenAddress(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	operators := e.Server.Operator
+	stranger, verified, byName := e.Register(), e.Register(), e.Register()
+	_, err := operators.SetVerifiedEmail(t.Context(), apitest.Operator, verified.ID, verified.Email)
+	created, err2 := operators.CreateUser(t.Context(), apitest.Operator, "colleague", "colleague@example.com", false)
+	if err := errors.Join(err, err2); err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]bool{stranger.Email: false, verified.Email: true, created.Email: true, byName.ID: true} {
+		_, err := operators.AddMember(t.Context(), apitest.Operator, operator.DefaultOrgID, name, state.RoleAdmin, "")
+		if (err == nil) != want || !want && !strings.Contains(err.Error(), stranger.ID) {
+			t.Errorf("adding %s gives %v; want success: %t", name, err, want)
+		}
+	}
 }
 
 // A stranger could register with a colleague's address, wait for what an operator gives to it, and then correct the address.

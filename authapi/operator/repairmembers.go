@@ -43,7 +43,23 @@ func (r repair) newcomer(organizationID, name, role string) (*state.User, error)
 	case r.cfg.Auth.MustVerify(user): // it may be a stranger's, who would keep the role after correcting the address
 		return nil, errConflict("anyone may have registered this account, because its address is not verified; wait until the user has verified it")
 	}
+	if err := r.checkAddress(user, name); err != nil {
+		return nil, err
+	}
 	return user, checkRole(organizationID, role)
+}
+
+// checkAddress returns an error if name is an address that the user has only typed. The operator means the address's real owner.
+func (r repair) checkAddress(user *state.User, name string) error {
+	if !strings.Contains(name, "@") {
+		return nil
+	}
+	identities, err := r.cfg.State.IdentitiesOf(user.ID)
+	if err != nil || user.OwnsEmail(identities) || user.UnclaimedAs(len(identities) > 0) != "" {
+		return err
+	}
+	return errConflict("anyone may have registered this address, because it is not verified; if the account " + user.Username +
+		" belongs to the person you mean, name it by its id " + user.ID)
 }
 
 func (r repair) member(organizationID, name string) (*state.Membership, error) {

@@ -41,7 +41,8 @@ func TestCommands_OperatorRepairs(t *testing.T) {
 
 		{operator, "org create Old", 0, ": Old"},
 		{operator, "org rename Old Shop", 0, ": Shop"},
-		{operator, "member add Shop eve@example.com --role owner", 0, "eve: owner"},
+		{operator, "member add Shop eve@example.com --role owner", 1, "anyone may have registered this address"},
+		{operator, "member add Shop eve --role owner", 0, "eve: owner"},
 		{eve, "login " + nodetest.PublicURL(m) + " --username eve", 0, "signed in"},
 		{eve, "member add Shop ada", 0, "invited"},
 		{operator, "invitation list Shop", 0, "invites ada"},
