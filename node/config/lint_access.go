@@ -281,7 +281,14 @@ func (c *Config) siteFindings() []Finding {
 	cure := "For each site of such a proxy, " + route.SiteCure + ". Write $host there only if your application tells hosts apart. An alias needs equal routes."
 	if hosts[0] == "" {
 		hosts = append(hosts[1:], otherHosts)
-		cure += " If a route without a host belongs to a site, give it that host. For a health check by address, copy its route for the site's host."
+		var hostless []string
+		for _, r := range routes.API(c.Routes) {
+			if r.Host == "" {
+				hostless = append(hostless, cmp.Or(r.Name, r.PathPrefix))
+			}
+		}
+		cure += " If a route without a host (" + sortedList(hostless) + ") belongs to a site, give it that host, or that site's checks get a 403. " +
+			"For a health check by address, copy its route for the site's host."
 	}
 	first, names := unequal[0], strings.Join(hosts, ", ")
 	return []Finding{{

@@ -21,7 +21,7 @@ func TestSites_ListTheUnequalHosts(t *testing.T) {
 		{name: "a quota", settings: routeList(api+plain, www+plain) + monthly("sold", "routes = ['api']"), want: []string{both}},
 		{name: "a narrower guard", settings: routeList(api+public, admin+onA+plain, www+public), proxy: true, want: []string{both, "/admin differs"}},
 		{name: "a path that one host lacks", settings: routeList(api+plain, `name = "www", path = "/docs"`+onB+plain), want: []string{both}},
-		{name: "a health check", settings: routeList(api+plain, up), want: []string{"a.example, all other hosts.", "/up differs", "copy its route"}},
+		{name: "a health check", settings: routeList(api+plain, up), want: []string{"a.example, all other hosts.", "/up differs", "a route without a host (up)", "copy its route"}},
 		{name: "bypasses", settings: routeList(api+plain, www+public+`, bypasses = ["api"]`), want: []string{both}},
 		{name: "the gateway and a proxy", settings: routeList(api+plain+toApp, www+public+toOther), proxy: true, want: []string{both}},
 
