@@ -43,8 +43,8 @@ export class SluiceStore {
   readonly #sluice: Sluice;
   readonly #options: StoreOptions;
   #limiter?: LimiterOptions;
-  /** By key: how many requests have spent nothing, although the limiter is about to give a hit back for each. */
-  readonly #unspent = new Map<string, number>();
+  /** By key: the recent requests that have spent nothing, although the limiter may give a hit back for each. The oldest come first. */
+  readonly #unspent = new Map<string, { count: number; until: number }>();
 
   constructor(sluice: Sluice, options: StoreOptions = {}) {
     this.prefix = options.prefix ?? "rl:";
@@ -66,7 +66,10 @@ export class SluiceStore {
       return { totalHits: allowed ? Math.max(limit - remaining, 1) : check.limit + 1, resetTime: new Date(reset_at) };
     } catch (error) {
       const { refusal } = withoutVerdict(error, this.#options);
-      if (!refusal) return uncounted(1, check);
+      if (!refusal) {
+        this.#noteUnspent(key);
+        return uncounted(1, check);
+      }
       // Express responds with the status and headers of an error.
       const headers = refusal.status === 503 ? { "Retry-After": "1" } : {};
       throw Object.assign(new Error(String(refusal.detail)), { status: refusal.status, headers });
@@ -84,19 +87,28 @@ export class SluiceStore {
   async decrement(key: string): Promise<void> {
     const check = this.#checkOf(key);
     const unspent = this.#unspent.get(key);
-    if (unspent === 1) this.#unspent.delete(key);
-    else if (unspent) this.#unspent.set(key, unspent - 1);
+    if (unspent?.count && unspent.until > performance.now()) unspent.count--;
     else if (check.limit <= maxUnits) await this.#sluice.refund(check).catch((error) => withoutVerdict(error, this.#options));
   }
 
   async resetKey(key: string): Promise<void> {
     const check = this.#checkOf(key);
+    this.#unspent.delete(key);
     if (check.limit <= maxUnits) await this.#sluice.reset(check);
   }
 
-  // A refusal is a failed request, so the limiter gives its hit back. That must not free the hit of another request.
+  // The limiter may give back the hit of a refusal too, and does not say for which request. That must not free the hit of another.
+  // So for one window, such a request cancels one refund, as it would have kept its own hit in another store.
   #noteUnspent(key: string): void {
-    if (this.#limiter?.skipFailedRequests) this.#unspent.set(key, (this.#unspent.get(key) ?? 0) + 1);
+    if (!this.#limiter?.skipFailedRequests && !this.#limiter?.skipSuccessfulRequests) return;
+    const now = performance.now();
+    for (const [other, { until }] of this.#unspent) {
+      if (until > now) break;
+      this.#unspent.delete(other);
+    }
+    const count = (this.#unspent.get(key)?.count ?? 0) + 1;
+    this.#unspent.delete(key);
+    this.#unspent.set(key, { count, until: now + this.#limiter.windowMs });
   }
 
   // express-rate-limit only logs an error of init. So every request checks the options, and none is limited by another rule.

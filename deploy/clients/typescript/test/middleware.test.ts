@@ -215,3 +215,19 @@ test("store: gives hits back, but none for a refusal", async (t) => {
   await failed.resetKey("127.0.0.1");
   assert.equal((await get(other)).status, 200);
 });
+
+test("store: a refusal that counts as a success frees no hit", async (t) => {
+  const refusals: Partial<Options>[] = [
+    { handler: (_, response) => response.redirect("/locked") },
+    { requestWasSuccessful: (_, response) => response.statusCode !== 401 },
+  ];
+  for (const options of refusals) {
+    let guesses = 0;
+    const url = await expressApp(t, limiter({ ...options, skipSuccessfulRequests: true }), (_, response) => {
+      guesses++;
+      response.sendStatus(401);
+    });
+    for (let i = 0; i < 20; i++) await (await fetch(url, { redirect: "manual" })).text();
+    assert.equal(guesses, 2);
+  }
+});
