@@ -20,6 +20,7 @@ type Return struct {
 	Algorithm  Algorithm `cbor:"4,keyasint"`
 	Burst      int64     `cbor:"5,keyasint"`
 	Milliunits int64     `cbor:"6,keyasint"`
+	Tenant     Tenant    `cbor:"7,keyasint"`
 }
 
 // Returned is the result of a Return. Packets are also on their way as gossip, but the caller needs them before it reports the bucket.
@@ -32,7 +33,8 @@ type Returned struct {
 // goes first. What an unresponsive peer has spent stays spent.
 func (l *Limiter) GiveBack(c Charge) int64 {
 	asked := Return{
-		Bucket: c.Bucket[:], Limit: c.Rule.Limit, Window: c.Rule.Window, Algorithm: c.Rule.Algorithm, Burst: c.Rule.Burst, Milliunits: c.Cost * rule.Unit,
+		Bucket: c.Bucket[:], Limit: c.Rule.Limit, Window: c.Rule.Window, Algorithm: c.Rule.Algorithm, Burst: c.Rule.Burst,
+		Milliunits: c.Cost * rule.Unit, Tenant: c.Tenant,
 	}
 	returned := l.ApplyReturn(asked).Milliunits
 	var peers []string
@@ -73,13 +75,13 @@ func (l *Limiter) returnAt(peer string, asked Return) int64 {
 
 // ApplyReturn answers a peer's [Config.CallReturn].
 func (l *Limiter) ApplyReturn(r Return) Returned {
-	c := Charge{Rule: Rule{Limit: r.Limit, Window: r.Window, Algorithm: r.Algorithm, Burst: r.Burst}}
+	c := Charge{Rule: Rule{Limit: r.Limit, Window: r.Window, Algorithm: r.Algorithm, Burst: r.Burst}, Tenant: r.Tenant}
 	if copy(c.Bucket[:], r.Bucket) != len(c.Bucket) || !rule.ValidRule(&c.Rule) || r.Milliunits <= 0 {
 		return Returned{}
 	}
 	t := l.instant()
 	forgiven, packets := l.collector.Forgive(t, c.Bucket, r.Milliunits/rule.Unit)
-	returned, update := l.ledger.GiveBack(t, &c, r.Milliunits-forgiven*rule.Unit)
+	returned, update := l.ledger.GiveBack(t, &c, r.Milliunits-forgiven*rule.Unit, r.Milliunits == AllUnits*rule.Unit)
 	if update != nil {
 		packets = append(packets, update)
 	}
