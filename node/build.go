@@ -48,7 +48,7 @@ func (n *Node) build() {
 	n.departure = departure.New(departure.Config{
 		Self: n.data.NodeID, Log: n.log, Clock: n.opts.clock, Data: n.data, FSM: n.fsm, Network: n.network, Gossip: n.gossip,
 		Replica: n.replica, Membership: n.membership, Heir: n.heir, Limiter: n.limits.Limiter, Draining: n.draining.Load,
-		StopServing: n.stopForGood,
+		ShortWindow: n.longestShortWindow, StopServing: n.stopForGood,
 	})
 	n.rotation = rotation.New(rotation.Config{
 		Data: n.data, Log: n.log, Sealer: n.sealer, Replica: n.replica, Membership: n.membership, Operator: n.operator, Context: n.ctx,

@@ -42,7 +42,7 @@ func (n *Node) Drain(ctx context.Context) error {
 		if n.cfg.LeaveOnStop {
 			if n.contents.Differs() {
 				n.log.Warn("this node stays a member and keeps its data, because its contents differ from other nodes'")
-			} else if n.departure.LeaveOnStop(ctx, deadline, n.longestShortWindow()) {
+			} else if n.departure.LeaveOnStop(ctx, deadline) {
 				return
 			}
 		} else if n.membership.Votes() {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"sluice/limiter/base/longtest"
+	"sluice/node/adminapi"
 	"sluice/node/base/tomlfile"
 	"sluice/node/config"
 	"sluice/node/nodetest"
@@ -213,4 +214,39 @@ func TestJoin_RefusesNoFullBucket_Long(t *testing.T) {
 		}
 	}
 	nodetest.WaitFor(t, "the join", func() error { _, err := nodetest.ClusterStatus(c.Members[3]); return err })
+}
+
+func TestRemove_RefusesNoNewClient_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	for _, rule := range []config.RuleConfig{
+		{Limit: 1, Window: tomlfile.Duration(time.Hour), Algorithm: "token_bucket", Burst: 1},
+		{Limit: 1, Window: tomlfile.Duration(2 * time.Second), Algorithm: "sliding_window"},
+	} {
+		t.Run(rule.Algorithm, func(t *testing.T) {
+			t.Parallel()
+			c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *config.Config) {
+				nodetest.Monthly(i, cfg)
+				cfg.Limits.Anonymous, cfg.Limits.MaxBuckets = rule, config.Default().Limits.MaxBuckets
+			}))
+			waitLevel(t, c)
+			removed := make(chan error, 1)
+			go func() {
+				err := nodetest.AdminPost(c.Members[0], "/v1/cluster/remove", adminapi.RemoveNode{Node: c.Members[2].Node.ID()}, new(adminapi.RemovedNode))
+				time.Sleep(5 * time.Second) // the pause of a new roster
+				removed <- err
+			}()
+			tick := time.NewTicker(200 * time.Millisecond)
+			defer tick.Stop()
+			for i := 0; len(removed) == 0; i++ {
+				<-tick.C
+				if status := nodetest.Verify(t, c.Members[i%2], fmt.Sprintf("198.18.%d.%d", i/256, i%256)); status != http.StatusOK {
+					t.Errorf("the first request of client %d gets a %d", i, status)
+				}
+			}
+			if err := <-removed; err != nil {
+				t.Error(err)
+			}
+		})
+	}
 }

@@ -7,7 +7,7 @@
 // A node leaves in this order:
 //
 //  1. It asks the leader whether the remaining voters keep a majority.
-//  2. It becomes unready and finishes its requests, as for a stop.
+//  2. It becomes unready and finishes its requests, as for a stop. It leaves the roster, and lends its shares until the new one applies.
 //  3. Its limiter stops spending and giving, and records that on disk.
 //  4. It sends its list to an heir, which stores it. One log entry then names the heir.
 //  5. It transfers leadership, and the leader removes it from the configuration.
@@ -66,6 +66,7 @@ type Config struct {
 	Heir        *Heir
 	Limiter     func() *limiter.Limiter     // returns nil before the limiter is open
 	Draining    func() bool                 // reports whether the node is going down
+	ShortWindow func() time.Duration        // returns the longest window under a minute that is in use
 	StopServing func(context.Context) error // makes the node unready and finishes its requests
 }
 
@@ -180,7 +181,12 @@ func (d *Departure) AwaitLeave(ctx context.Context) (left bool) {
 			return false
 		}
 		d.cfg.Log.Info("leaving the cluster", "asked_by", req.By)
-		heir, err := d.leave(ctx, d.cfg.Limiter(), req)
+		lim := d.cfg.Limiter()
+		if !lim.Leaving() {
+			d.finishRequests(ctx)
+			d.yieldShares(ctx)
+		}
+		heir, err := d.leave(ctx, lim, req)
 		d.leaving.end(err)
 		if err != nil {
 			if ctx.Err() == nil {
@@ -200,8 +206,11 @@ func (d *Departure) Resume(ctx context.Context) {
 	}
 }
 
-// finishRequests stops serving, and waits for the running requests.
+// finishRequests stops serving, and waits for the running requests. A second call does nothing.
 func (d *Departure) finishRequests(ctx context.Context) {
+	if d.drained.Load() {
+		return
+	}
 	if err := d.cfg.StopServing(ctx); err != nil {
 		d.cfg.Log.Info("requests not finished in time", "error", err)
 	}
@@ -380,17 +389,20 @@ func (d *Departure) sendHandoff(ctx context.Context, heir string, q limiter.Hand
 	}
 }
 
+// resign hands the leadership over, if this node has it.
+func (d *Departure) resign(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	if err := d.cfg.Membership.TransferLeadership(ctx, "", peer.SpaceLow); err != nil {
+		d.cfg.Log.Info("leadership not handed over", "error", err)
+	}
+}
+
 // removeSelf transfers leadership and asks the leader to remove this node. It retries until ctx ends, because the node can
 // no longer serve.
 func (d *Departure) removeSelf(ctx context.Context, req leaveRequest) error {
 	for {
-		if k := d.cfg.Replica.Running(); k != nil && k.Leads() {
-			try, cancel := context.WithTimeout(ctx, 5*time.Second)
-			if err := d.cfg.Membership.TransferLeadership(try, "", peer.SpaceLow); err != nil {
-				d.cfg.Log.Info("leadership not handed over", "error", err)
-			}
-			cancel()
-		}
+		d.resign(ctx)
 		err := func() error {
 			ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
 			defer cancel()

@@ -25,16 +25,16 @@ const (
 	lingerTries = 3
 )
 
-// LeaveOnStop leaves the cluster if the other nodes can do without this one. Call it when the node has stopped serving. window is
-// the longest window under a minute that is in use. If it returns false, the caller goes on with a normal stop.
-func (d *Departure) LeaveOnStop(ctx context.Context, deadline time.Time, window time.Duration) bool {
+// LeaveOnStop leaves the cluster if the other nodes can do without this one. Call it when the node has stopped serving.
+// If it returns false, the caller goes on with a normal stop.
+func (d *Departure) LeaveOnStop(ctx context.Context, deadline time.Time) bool {
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	if d.Begun() {
 		return d.leaving.wait(ctx) == nil
 	}
 	lim, voted := d.cfg.Limiter(), d.cfg.Membership.Votes()
-	if err := d.phaseOut(ctx, lim, deadline.Add(-handoffTime), window); err != nil {
+	if err := d.phaseOut(ctx, lim, deadline.Add(-handoffTime)); err != nil {
 		d.cfg.Log.Info("this node stays a member", "reason", err)
 		return false
 	}
@@ -57,14 +57,11 @@ func (d *Departure) LeaveOnStop(ctx context.Context, deadline time.Time, window 
 }
 
 // phaseOut gives up this node's vote and its place in the roster. Both return with the node if it does not leave after all.
-//
-// An heir gets nothing of the open windows that are shorter than a minute. So the node goes on lending its shares until those
-// windows have ended, as far as the time allows.
-func (d *Departure) phaseOut(ctx context.Context, lim *limiter.Limiter, latest time.Time, window time.Duration) error {
+func (d *Departure) phaseOut(ctx context.Context, lim *limiter.Limiter, latest time.Time) error {
 	if err := d.cfg.Membership.GiveUpVote(ctx); err != nil {
 		return err
 	}
-	from, err := d.leaveRoster(ctx, latest)
+	from, err := d.leaveRoster(ctx, latest, d.linger)
 	switch {
 	case err != nil:
 		return err
@@ -73,8 +70,7 @@ func (d *Departure) phaseOut(ctx context.Context, lim *limiter.Limiter, latest t
 	case lim == nil || lim.StandIns().Away():
 		return errors.New("it has not finished its start, so it cannot hand over its counts")
 	}
-	tail := window / 16 // a sliding window counts its oldest sixteenth in full
-	needed, left := from.Add(window+tail+time.Second).Sub(d.cfg.Clock()), time.Until(latest)
+	needed, left := d.lendingTime(from), time.Until(latest)
 	if err := d.linger(ctx, min(needed, left)); err != nil {
 		return err
 	}
@@ -84,9 +80,34 @@ func (d *Departure) phaseOut(ctx context.Context, lim *limiter.Limiter, latest t
 	return nil
 }
 
+// lendingTime returns for how long this node must still lend its shares, if it has no share of new windows from this time on.
+// An heir gets nothing of the open windows that are shorter than a minute, so they must have ended.
+func (d *Departure) lendingTime(from time.Time) time.Duration {
+	window := d.cfg.ShortWindow()
+	tail := window / 16 // a sliding window counts its oldest sixteenth in full
+	return from.Add(window + tail + time.Second).Sub(d.cfg.Clock())
+}
+
+// yieldShares is phaseOut for a node that an operator removes. That node leaves in any case, after LeaveTime at the latest.
+func (d *Departure) yieldShares(ctx context.Context) {
+	latest := time.Now().Add(LeaveTime)
+	ctx, cancel := context.WithDeadline(ctx, latest)
+	defer cancel()
+	d.resign(ctx) // a leader keeps itself in the roster
+	from, err := d.leaveRoster(ctx, latest, func(ctx context.Context, duration time.Duration) error {
+		wait.Pause(ctx, duration)
+		return nil
+	})
+	if err != nil {
+		d.cfg.Log.Info("this node leaves with its place in the roster", "reason", err)
+		return
+	}
+	wait.Pause(ctx, d.lendingTime(from))
+}
+
 // leaveRoster takes this node out of the roster, and returns from when it has no share of new windows. It keeps RosterGap unless that
-// time would then be after latest. The leader does not put a draining node back.
-func (d *Departure) leaveRoster(ctx context.Context, latest time.Time) (time.Time, error) {
+// time would then be after latest. The leader does not put a draining node back. sleep waits between the attempts, and can end them.
+func (d *Departure) leaveRoster(ctx context.Context, latest time.Time, sleep func(context.Context, time.Duration) error) (time.Time, error) {
 	for ctx.Err() == nil {
 		err := d.cfg.Replica.UpToDate(ctx)
 		limits, pause := d.cfg.FSM.Limiter(), leavePause
@@ -103,7 +124,7 @@ func (d *Departure) leaveRoster(ctx context.Context, latest time.Time) (time.Tim
 			}
 			pause = max(pause, early)
 		}
-		if err := d.linger(ctx, pause); err != nil {
+		if err := sleep(ctx, pause); err != nil {
 			return time.Time{}, err
 		}
 	}
