@@ -129,7 +129,7 @@ func (n *Node) peerCalls() *peer.Server {
 // other nodes ask for its status and metrics.
 func (n *Node) openAdmin() error {
 	c := n.cfg.Admin
-	listens := c.Listen != "" || n.opts.admin != nil
+	listens := c.Listen != ""
 	if !listens {
 		c = trust.AdminConfig{}
 	}
@@ -149,7 +149,7 @@ func (n *Node) openAdmin() error {
 		}
 		secure = n.adminCertificates.AdminTLS()
 	}
-	if listens && n.opts.admin == nil {
+	if listens {
 		if n.opts.admin, err = adminhttp.Listen(c); err != nil {
 			return err
 		}

@@ -79,9 +79,6 @@ func WithHTTPListener(ln net.Listener) Option { return func(o *options) { o.http
 // WithPeerListener takes peers on a listener that is open already. The node closes it.
 func WithPeerListener(ln net.Listener) Option { return func(o *options) { o.peer = ln } }
 
-// WithAdminListener serves operators on a listener that is open already. The node closes it.
-func WithAdminListener(ln net.Listener) Option { return func(o *options) { o.admin = ln } }
-
 // WithHashWorker hashes passwords in a separate process. The program at path must call hashworker.Serve, and args[0] is its name.
 // By default, or if path is "", passwords are hashed in this process and compete with requests.
 func WithHashWorker(path string, args []string) Option {

@@ -166,18 +166,6 @@ func (n *Node) checkConfiguration() replica.HealthCheck {
 	return c
 }
 
-// ReloadTokens reads the admin listener's tokens from next and its files. On an error the previous tokens stay valid. The error
-// never contains a token.
-func (n *Node) ReloadTokens(next config.Config) error {
-	if n.admin == nil {
-		return nil
-	}
-	if err := n.admin.Access().Load(next.Admin); err != nil {
-		return fmt.Errorf("reload tokens: %w", err)
-	}
-	return nil
-}
-
 // ReloadCertificate reloads the certificates of the public, gRPC, admin and peer listeners, if they have any. On an error, which
 // is also logged, that listener keeps its previous certificate.
 func (n *Node) ReloadCertificate() error {

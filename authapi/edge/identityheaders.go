@@ -151,10 +151,6 @@ func (c *Call) claimOr(claims []issuer.HeaderName, name []byte, own string) stri
 	return t.Header(claims[i].Text)
 }
 
-// Disguised reports whether name is another spelling of a reserved request header, such as X.Auth.User for X-Auth-User.
-// Applications may confuse the two, so such a header must not reach them. Safe for concurrent use.
-func (e *Edge) Disguised(name string) bool { return identity.Respelled(name) && e.Claims([]byte(name)) }
-
 // NoteRemovedFromRequest logs the name of a reserved header in an admitted request once, if Sluice never sets that header.
 func (e *Edge) NoteRemovedFromRequest(key []byte) {
 	if !identity.Replaced(key) && !e.isIdentity(key) {

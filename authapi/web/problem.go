@@ -225,9 +225,6 @@ func (p *Problem) Concerning(organization, kind, id, why string) *Problem {
 	return p
 }
 
-// OwnedBy names the owner of the key that p concerns, and returns p. Call Concerning first.
-func (p *Problem) OwnedBy(owner string) *Problem { return p.OfKey(owner, p.concern.Environment) }
-
 // OfKey names the owner and the environment of the key that p concerns, and returns p. Call Concerning first.
 func (p *Problem) OfKey(owner, environment string) *Problem {
 	p.concern.Owner, p.concern.Environment = owner, environment

@@ -45,7 +45,8 @@ func withQuotas(b *batch.Batch, change func(*quota.Rules)) {
 	}
 }
 
-// Pledge and LastReset implement quota.Pledges.
+var _ quota.Pledges = quotaStore{}
+
 func (s quotaStore) Pledge(node string, bucket [16]byte, number, until int64) int64 {
 	if p := batch.Load[state.Pledge](s.Batch, record.PledgeKey(node, &state.Pledge{Bucket: bucket[:], Number: number, Until: until})); p != nil {
 		return p.Units

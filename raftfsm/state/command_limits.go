@@ -28,9 +28,6 @@ type ChangeHold struct {
 	Claim *Idempotency `cbor:"130,keyasint,omitempty" level:"13"`
 }
 
-// HoldUsageLevel is the level from which ChangeHold can have Usage.
-const HoldUsageLevel = Level6
-
 // CommandType implements Command.
 func (ChangeHold) CommandType() uint16 { return TypeChangeHold }
 

@@ -246,10 +246,6 @@ func (c *UsageCoverage) CompleteUntil() (until int64) {
 const (
 	// UsageLabelsLevel is the cluster's level from which usage has labels, a bound for each organization, and gaps.
 	UsageLabelsLevel = Level5
-	// OwnerDayLevel is the level from which rows have an [OwnerDay].
-	OwnerDayLevel = Level6
-	// UnstatedLevel is the level from which rows may have [MeasureUnstated]. Older versions would report their counts as requests.
-	UnstatedLevel = Level8
 	// MaxLabeledUsageName takes the place of MaxUsageName from that level on.
 	MaxLabeledUsageName = 2048
 	// UsageOther is the owner, subject, route or tag of a row that sums up what had no room. No real one has this value.

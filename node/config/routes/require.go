@@ -2,8 +2,6 @@ package routes
 
 import (
 	"slices"
-
-	"sluice/authapi/policy/route"
 )
 
 // RequireTables returns a copy of the tables of Require. It is nil only if the rule has no such setting.
@@ -24,11 +22,4 @@ func (r Rule) RequireTables() []map[string][]string {
 // NamesMethod reports whether one of the route's rules has this very word among its methods.
 func (r *Entry) NamesMethod(method string) bool {
 	return slices.ContainsFunc(r.Rules, func(rule Rule) bool { return slices.Contains(rule.Methods, method) })
-}
-
-// admitsOwn reports whether Require lets Sluice's own keys and users pass.
-func (r Rule) admitsOwn() bool {
-	return r.Require == nil || slices.ContainsFunc(r.RequireTables(), func(table map[string][]string) bool {
-		return slices.Contains(table[route.ClaimIssuer], route.OwnIssuer)
-	})
 }

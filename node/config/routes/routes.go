@@ -12,7 +12,6 @@ import (
 	"slices"
 	"time"
 
-	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 	"sluice/node/base/tomlfile"
@@ -105,12 +104,6 @@ type Rule struct {
 	Cost         int64    `toml:"cost"`
 	// Require is nil if the rule takes every issuer's credentials. An empty list is a mistake.
 	Require *tomlfile.Tables `toml:"require"`
-}
-
-// AdmitsStrangers reports whether a new account is enough to pass. A rule that admits anonymous requests is open on purpose.
-// lacks reports whether such an account lacks a scope.
-func (r Rule) AdmitsStrangers(lacks func(scope string) bool) bool {
-	return !r.Anonymous && r.admitsOwn() && (len(r.Plans) == 0 || slices.Contains(r.Plans, policy.PlanNone)) && !slices.ContainsFunc(r.Scopes, lacks)
 }
 
 // Writes reports whether the rule covers a method that changes something.
