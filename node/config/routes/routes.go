@@ -44,7 +44,7 @@ type Entry struct {
 	ForwardToken bool `toml:"forward_token"`
 	// AllowedNetworks is nil for all addresses. It is a pointer, because an empty list is an error and must not be shown.
 	AllowedNetworks *[]string `toml:"allowed_networks"`
-	// Credentials are the places in which Sluice looks for a credential; see [authapi.Route].
+	// Credentials are the places in which Sluice looks for a credential; see [route.Route].
 	Credentials        []string `toml:"credentials"`
 	wroteNoCredentials bool     // the route has `credentials = []`
 	Cookies            bool     `toml:"cookies"` // a session's cookie is a credential too
