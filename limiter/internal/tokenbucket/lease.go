@@ -14,6 +14,9 @@ func (bs *Buckets) onLeaseAsk(t rule.Instant, from uint16, h wire.Header, m *wir
 	if age := t.Millis - h.Clock; age > bs.PauseMillis() || age < -bs.PauseMillis() {
 		return
 	}
+	if bs.AwaitsSwitch(&m.Rule, t) {
+		return // The tokens may be about to arrive here. A denial would end the request's wait, but without an answer it asks again.
+	}
 	answer := wire.LeaseAnswer{
 		Receiver: h.Sender, TokenName: m.TokenName, ReceiverInc: h.Inc, Ask: m.Ask, Flags: wire.FlagDenied,
 	}

@@ -21,9 +21,7 @@ import (
 
 const (
 	// SwitchWaitMillis is how long after a roster's start a request for a small burst waits for the summaries.
-	SwitchWaitMillis = 250
-	// switchGraceNanos lets the peers get their summaries too, before a request asks them for tokens.
-	switchGraceNanos = int64(10e6)
+	SwitchWaitMillis = 500
 	// slotsPerBucket sizes a summary. An unused bucket that shares its slot with a used one must wait for the end of the pause.
 	slotsPerBucket = 256
 )
@@ -31,7 +29,6 @@ const (
 // switchOutcome is the result of an attempt to end the pause of a roster.
 type switchOutcome struct {
 	roster  uint64
-	mono    int64
 	summary *roster.SpendSummary // nil if the attempt has failed
 }
 
@@ -45,7 +42,7 @@ func switching(ps *roster.Phases) []roster.Version {
 	return rosters
 }
 
-// AwaitsSwitch reports whether a charge should wait at the time t, because its tokens may be moving to another node.
+// AwaitsSwitch reports whether a charge or an ask should wait at the time t, because its tokens may be moving to another node.
 func (bs *Buckets) AwaitsSwitch(rl *rule.Rule, t rule.Instant) bool {
 	v := bs.View.Load()
 	if len(v.Rosters) < 2 || !v.State.Strict || bs.Evidence.TokenFile == nil {
@@ -56,7 +53,7 @@ func (bs *Buckets) AwaitsSwitch(rl *rule.Rule, t rule.Instant) bool {
 		return false
 	}
 	if done := bs.switched.Load(); done != nil && done.roster == newest.Index {
-		return done.summary != nil && t.Mono < done.mono+switchGraceNanos
+		return false
 	}
 	ps := bs.Governing(v, t)
 	return ps != nil && switching(ps) != nil
@@ -137,7 +134,7 @@ func (bs *Buckets) EndSwitch(t rule.Instant, index uint64, c *roster.SpendSummar
 	ps, summaries := bs.Governing(bs.View.Load(), t), bs.Evidence.Summaries()
 	filled := len(summaries) > 0 && summaries[0].Roster == index
 	ok := c != nil && ps != nil && switching(ps) != nil && !filled && bs.Evidence.closeSummary(t, c, running, switching(ps))
-	done := &switchOutcome{roster: index, mono: t.Mono}
+	done := &switchOutcome{roster: index}
 	if ok {
 		done.summary = c
 	}
