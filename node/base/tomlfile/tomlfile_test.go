@@ -222,3 +222,10 @@ func TestParse_BoundsNesting(t *testing.T) {
 		t.Errorf("beyond the parser's own bound: got %+v, want its message", problem)
 	}
 }
+
+func TestError_ShowsTheFirstHundredProblems(t *testing.T) {
+	lines := strings.Split((&tomlfile.Error{Mistakes: make([]tomlfile.Problem, 30_000)}).Error(), "\n")
+	if last := lines[len(lines)-1]; len(lines) != 101 || last != "and 29900 more" {
+		t.Errorf("got %d lines that end with %q, want 100 problems and the number of the others", len(lines), last)
+	}
+}
