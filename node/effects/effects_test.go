@@ -167,6 +167,14 @@ func TestCompare_MistakesShow(t *testing.T) {
 			before: app + child("/projects", everyAccount), after: app + child("/projects", scoped("projects:read")),
 			want: []string{"closes REFUSES some: r (/projects) | who, ordinary accounts: now refused, because scopes.self_service lacks the scope"},
 		},
+		"only the basic limit of keys falls": {
+			before: app, after: "limits.api_key.limit = 5\n" + app,
+			want: []string{"now 5 requests a minute for each key"}, absent: "or user",
+		},
+		"only the basic limit of users falls": {
+			before: app, after: "limits.user.limit = 5\n" + app,
+			want: []string{"now 5 requests a minute for each user"}, absent: "key or",
+		},
 		"a limit by key skips sessions": {
 			before: app + child("/export", ""), after: app + child("/export", "") + limit("'key'", 3, "1m", "routes = ['r']"),
 			want: []string{

@@ -29,7 +29,7 @@ func (m *merger) placeRows(areas []*area) []placed {
 		for _, part := range m.partsOf(r) {
 			e := Effect{Kind: r.kind, Callers: who.callers, Before: r.first.before.result(), After: r.first.after.result()}
 			was := either(r.section == sectionWho, strings.Join(r.olds, "; or "), list(r.olds, "and"))
-			e.Line = &Line{Section: sectionNames[r.section], Subject: r.subject(), Was: was, Now: r.now, Remark: r.remark}
+			e.Line = &Line{Section: sectionNames[r.section], Subject: r.subject(), Was: narrowed(was, r.yes), Now: narrowed(r.now, r.yes), Remark: r.remark}
 			if r.named || r.hidden {
 				e.Line.Subject = strings.TrimPrefix(e.Line.Subject+", for "+who.text, ", ")
 			}

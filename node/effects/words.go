@@ -127,6 +127,20 @@ func (v *version) planLimitsText(s *policy.Spending) string {
 	return limitText(&general) + prefixed("; by plan: ", strings.Join(plans, ", "))
 }
 
+const eachKeyOrUser = "for each key or user"
+
+// narrowed returns the text of a basic limit as it applies to a row's callers, which may be only keys, or only users.
+func narrowed(text string, callers callerSet) string {
+	var keys, users bool
+	for who := range callers {
+		keys, users = keys || who.kind.hasKey(), users || !who.kind.hasKey()
+	}
+	if keys == users {
+		return text
+	}
+	return strings.ReplaceAll(text, eachKeyOrUser, either(keys, "for each key", "for each user"))
+}
+
 // counterText says who has one counter. Keys and users have the same words for a basic limit, so that they can share a line.
 func counterText(s *policy.Spending) string {
 	var names []string
@@ -137,7 +151,7 @@ func counterText(s *policy.Spending) string {
 	case s.Stored == "anonymous" && !s.OfRoute:
 		return "for each address (shared by routes without an anonymous_limit)"
 	case s.Basic && s.By[0] != policy.ByAddress:
-		return "for each key or user"
+		return eachKeyOrUser
 	case slices.Equal(s.By, []policy.Dimension{policy.ByRoute}):
 		return "for ALL callers together"
 	case len(names) > 1:
