@@ -17,6 +17,14 @@ func TestWhy_PromisesNoPassBesideANote(t *testing.T) {
 	}
 }
 
+func TestWhy_NamesTheUpstreamsRefusals(t *testing.T) {
+	var out strings.Builder
+	err := writeWhy(&out, explain.Answer{UpstreamRefusals: map[string]int{"busy": 2}})
+	if want := "the upstream of route busy has responded with 429 to 2 of"; err != nil || !strings.Contains(out.String(), want) {
+		t.Errorf("got %q and %v, want %q in it", out.String(), err, want)
+	}
+}
+
 func TestWhy_NamesTheCauseOfADefaultCost(t *testing.T) {
 	var out strings.Builder
 	writeRecord(&out, &requestlog.Record{Costs: []requestlog.Cost{{Policy: "credits", Units: 9, Basis: requestlog.BasisUnreadableRequest}}})
