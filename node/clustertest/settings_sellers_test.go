@@ -92,3 +92,14 @@ func TestSettings_AnIssuerTakesNoScopeFromKeysUnasked(t *testing.T) {
 	s.apply(needs("invoices:read")...)
 	apply(200, slices.Concat(needs("invoices:read"), withIssuer(`, routes = ["chat"]`))...) // no key has this scope
 }
+
+func TestSettings_ARefusalNamesTheSettingThatTookAScope(t *testing.T) {
+	t.Parallel()
+	s := newSeller(t)
+	s.apply(slices.Concat([]string{"cost = 7", `cost = 7, scopes = ["orders:read"]`}, withIssuer(`, routes = ["chat"]`))...)
+	var problem struct{ Detail string }
+	nodetest.Exchange(t, "GET", nodetest.PublicURL(s.m)+"/data", s.keys["small"], nil, &problem, 403)
+	if want := "scopes.resources does not list orders"; !strings.Contains(problem.Detail, want) {
+		t.Errorf("got %q, want %q in it", problem.Detail, want)
+	}
+}
