@@ -23,6 +23,8 @@ type (
 	ImportReport = transfer.ImportReport
 	// ImportError says why a line was refused. The line changed nothing, unless the code is "differs".
 	ImportError = transfer.ImportError
+	// RefusedOwner is an owner for which an import adds no keys.
+	RefusedOwner = transfer.RefusedOwner
 	// GeneratedName is a user name that an import made.
 	GeneratedName = transfer.GeneratedName
 	// Export is a snapshot of the state from which an export is written.

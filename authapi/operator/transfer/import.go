@@ -61,6 +61,14 @@ type ImportReport struct {
 	Names []GeneratedName `json:"made_usernames"`
 	// Errors describes the first 1,000 refused lines, sorted by line.
 	Errors []ImportError `json:"errors"`
+	// RefusedOwners are the owners whose lines were refused. Later calls of the same import repeat them in lines of type refused_owner.
+	RefusedOwners []RefusedOwner `json:"refused_owners,omitempty"`
+}
+
+// RefusedOwner is an owner for which an import adds no keys.
+type RefusedOwner struct {
+	OrganizationID string `json:"organization_id"`
+	Owner          string `json:"owner"`
 }
 
 // ImportError says why a line was refused. The line changed nothing, unless the code is "differs".
@@ -144,6 +152,8 @@ type importedRow struct {
 	claim *state.NameClaim
 	// invalidOwner is set if the line is invalid and names an owner. It has only the fields that could be read.
 	invalidOwner *importLine
+	// reminder marks a line that only names the invalidOwner of an earlier call. The report does not count it.
+	reminder bool
 }
 
 // Import reads users, owners and keys from NDJSON. Each line is either applied whole or reported with its number, counted from
@@ -173,6 +183,9 @@ func (r *ImportReport) sort() {
 
 // read counts a line, and reports whether it is a row.
 func (r *ImportReport) read(line *importedRow, wrong string) bool {
+	if line.reminder {
+		return false
+	}
 	r.Lines++
 	switch {
 	case wrong != "":
@@ -267,6 +280,8 @@ func (m *Importer) importRow(text []byte) (row importedRow, detail string) {
 	switch {
 	case detail != "":
 		return row, detail
+	case l.Type == "refused_owner":
+		return importedRow{invalidOwner: &l, reminder: true}, ""
 	case l.Type == "owner" && !web.PlainID(l.OrganizationID):
 		return row, "organization_id: must be the id of the owner's organization"
 	case l.Type == "owner", l.Type == "organization" && (l.Seller || l.Overrides != nil || l.DisabledAt != ""):

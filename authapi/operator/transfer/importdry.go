@@ -113,7 +113,6 @@ func (d *dryImport) flush(ctx context.Context) error {
 	}
 	err := d.again.apply(ctx, d.existing)
 	d.selling, d.keys, d.existing = nil, d.keys[:0], nil
-	clear(d.owners.refused)
 	return err
 }
 

@@ -19,9 +19,10 @@ var lineFields = map[string][]string{
 		"id", "name", "organization_id", "sha256", "key", "prefix", "scopes", "environment", "expires_at", "revoked_at",
 		"rate_limit", "created_at", "disabled_by", "created_by", "rotated_at", "rate_limit_by_operator",
 	),
-	"owner":        {"organization_id", "owner", "name", "plan", "enabled", "anchor_day", "time_zone", "metadata", "overrides", "spent"},
-	"organization": {"id", "organization_id", "name", "personal", "plan", "created_at", "metadata", "seller", "overrides", "disabled_at"},
-	"member":       {"organization_id", "user_id", "role", "invited_email", "created_at"},
+	"owner":         {"organization_id", "owner", "name", "plan", "enabled", "anchor_day", "time_zone", "metadata", "overrides", "spent"},
+	"organization":  {"id", "organization_id", "name", "personal", "plan", "created_at", "metadata", "seller", "overrides", "disabled_at"},
+	"refused_owner": {"organization_id", "owner"},
+	"member":        {"organization_id", "user_id", "role", "invited_email", "created_at"},
 }
 
 // fieldCures says what to do about a field that is often put on the wrong type of line.

@@ -56,7 +56,7 @@ type ownerImport struct {
 	orgs map[string]*state.Organization // as the lines so far have left them
 	seen map[[2]string]*state.Owner     // likewise
 
-	refused map[[2]string]bool // the owners whose lines were refused
+	refused map[RefusedOwner]bool // those of the report
 
 	// The next command.
 	rows  []state.UpdateOwner
@@ -69,7 +69,7 @@ type ownerImport struct {
 func newOwnerImport(m *Importer, report *ImportReport) *ownerImport {
 	return &ownerImport{
 		Importer: m, owners: m.Owners, report: report, orgs: map[string]*state.Organization{}, seen: map[[2]string]*state.Owner{},
-		refused: map[[2]string]bool{},
+		refused: map[RefusedOwner]bool{},
 	}
 }
 
@@ -116,8 +116,14 @@ func ownerOfInvalid(text []byte) *importLine {
 
 // noteRefused keeps the keys of a refused line's owner from being added. If the line disables an owner that exists, that still applies.
 func (m *ownerImport) noteRefused(ctx context.Context, l *importLine) error {
-	m.refused[[2]string{l.OrganizationID, l.Owner}] = true
-	if string(l.Enabled) != "false" || organization.CheckOwner(l.Owner) != "" {
+	if organization.CheckOwner(l.Owner) != "" { // no key can have this owner
+		return nil
+	}
+	if who := (RefusedOwner{l.OrganizationID, l.Owner}); !m.refused[who] {
+		m.refused[who] = true
+		m.report.RefusedOwners = append(m.report.RefusedOwners, who)
+	}
+	if string(l.Enabled) != "false" {
 		return nil
 	}
 	old, err := replica.OwnerOf(m.owners.State, l.OrganizationID, l.Owner)
@@ -132,7 +138,7 @@ const rowRefusedOwner = 0xfd
 
 // withholds reports whether a key is new, and its owner's line was refused. The line of a key that exists may still remove access.
 func (m *ownerImport) withholds(key *state.APIKey) (bool, error) {
-	if !m.refused[[2]string{key.OrganizationID, key.Owner}] {
+	if !m.refused[RefusedOwner{key.OrganizationID, key.Owner}] {
 		return false, nil
 	}
 	old, err := m.State.KeyByHash([32]byte(key.Hash))

@@ -234,12 +234,14 @@ func writeImport(w io.Writer, r operator.ImportReport, dryRun bool, took time.Du
 // sendLines adds up what the calls say.
 func sendLines(ctx context.Context, client *adminclient.Client, lines *bufio.Reader) (total operator.ImportReport, err error) {
 	total.Errors, total.Names = []operator.ImportError{}, []operator.GeneratedName{}
-	var chunk bytes.Buffer
+	var chunk, reminders bytes.Buffer
+	refused := map[operator.RefusedOwner]bool{}
 	first, count := 1, 0
 	flush := func() error {
 		if count == 0 {
 			return nil
 		}
+		chunk.Write(reminders.Bytes()) // at the end, so that the other lines keep their numbers
 		query := url.Values{"first_line": {strconv.Itoa(first)}}
 		report, err := adminclient.Upload(ctx, client, adminapi.Import, query, "application/x-ndjson", bytes.NewReader(chunk.Bytes()))
 		if err != nil {
@@ -259,8 +261,15 @@ func sendLines(ctx context.Context, client *adminclient.Client, lines *bufio.Rea
 		total.Exist += report.Exist
 		total.Failed += report.Failed
 		total.Errors = append(total.Errors, report.Errors[:min(len(report.Errors), importShown-len(total.Errors))]...)
+		for _, who := range report.RefusedOwners {
+			if !refused[who] {
+				refused[who] = true
+				total.RefusedOwners = append(total.RefusedOwners, who)
+			}
+		}
 		first, count = first+count, 0
 		chunk.Reset()
+		reminders.Reset()
 		return nil
 	}
 	for {
@@ -268,17 +277,35 @@ func sendLines(ctx context.Context, client *adminclient.Client, lines *bufio.Rea
 		if err != nil && !errors.Is(err, io.EOF) {
 			return total, err
 		}
-		if chunk.Len()+len(line) > importChunk || count == importLines {
+		if chunk.Len()+reminders.Len()+len(line) > importChunk || count == importLines {
 			if err := flush(); err != nil {
 				return total, err
 			}
 		}
 		if len(line) > 0 {
 			chunk.Write(line)
+			reminders.Write(reminderFor(line, refused))
 			count++
 		}
 		if err != nil {
 			return total, flush()
 		}
 	}
+}
+
+// reminderFor returns a line of type refused_owner if a line names one of these owners, or nil. The node remembers nothing of an earlier call.
+func reminderFor(line []byte, refused map[operator.RefusedOwner]bool) []byte {
+	if len(refused) == 0 {
+		return nil
+	}
+	var l struct {
+		Type string `json:"type"`
+		operator.RefusedOwner
+	}
+	if json.Unmarshal(bytes.TrimPrefix(line, []byte(textfile.Mark)), &l) != nil || !refused[l.RefusedOwner] {
+		return nil
+	}
+	l.Type = "refused_owner"
+	text, _ := json.Marshal(l)           // it has only strings
+	return append([]byte("\n"), text...) // a file's last line may lack its end
 }
