@@ -215,6 +215,29 @@ func TestRestore_FailsIfTheMembersChange_Long(t *testing.T) {
 	r.wantRestored(false)
 }
 
+func TestRestore_TellsOtherNodesThatItRuns_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	r := withBackup(startHooked(t, 3, state.Level), 600)
+	leader, followers := r.Leader(), r.Followers()
+	sending, asked := make(chan struct{}), make(chan struct{})
+	noteSending, noteAsked := sync.OnceFunc(func() { close(sending) }), sync.OnceFunc(func() { close(asked) })
+	defer noteAsked()
+	r.setHook(func(member int, entries []*raft.Log, store func() error) error {
+		if member != leader && hasCommand(entries, state.TypeStatePart) {
+			noteSending()
+			<-asked
+		}
+		return store()
+	})
+	answer := make(chan string, 1)
+	go func() { answer <- r.restore(r.Members[leader]) }()
+	await(t, "the first part", sending)
+	wantWords(t, r.restore(r.Members[followers[0]]), "is being restored")
+	noteAsked()
+	wantWords(t, await(t, "the answer", answer), "200 ")
+}
+
 // While no snapshot can be written, the parts stay in the logs, and a new node builds the restored state from them.
 func TestRestore_IsReplayedByANodeThatJoins_Long(t *testing.T) {
 	longtest.Skip(t)

@@ -32,6 +32,9 @@ type Client struct {
 	otherCluster func(peer Addr, clusterID string)
 }
 
+// maxReason is how many bytes the reason for a failure may always have, however short the call's successful answer is.
+const maxReason = 4 << 10
+
 // Do sends one request and returns the body of a successful answer, at most limit bytes. header holds pairs of names and
 // values. A *LeaderHint, a *RefusedError, state.ErrUnavailable, ErrNotSent and ErrNoSuchCall mean that nothing happened. Any
 // other error leaves the outcome unknown.
@@ -67,6 +70,9 @@ func (c *Client) callFrom(ctx context.Context, target, method, path string, body
 		return nil, "", fmt.Errorf("call peer: %w", err)
 	}
 	defer resp.Body.Close()
+	if resp.Header.Get(headerOutcome) != outcomeDone {
+		limit = max(limit, maxReason)
+	}
 	text, err := io.ReadAll(io.LimitReader(resp.Body, limit+1))
 	if err != nil {
 		return nil, "", fmt.Errorf("call peer: %w", err)
