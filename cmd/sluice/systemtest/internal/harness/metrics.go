@@ -53,10 +53,10 @@ func SumOfMetric(text []byte, name string) (sum int) {
 }
 
 // Memory is what a process holds of it, in bytes.
-type Memory struct{ Resident, Own, mapped, peak int64 }
+type Memory struct{ Resident, Own, mapped, Peak int64 }
 
 func (m Memory) String() string {
-	return fmt.Sprintf("resident %s (own %s, pages of files %s), at most %s", Mebibytes(m.Resident), Mebibytes(m.Own), Mebibytes(m.mapped), Mebibytes(m.peak))
+	return fmt.Sprintf("resident %s (own %s, pages of files %s), at most %s", Mebibytes(m.Resident), Mebibytes(m.Own), Mebibytes(m.mapped), Mebibytes(m.Peak))
 }
 
 func Mebibytes(n int64) string { return fmt.Sprintf("%d MiB", n>>20) }
@@ -84,7 +84,7 @@ func MemoryOf(t *testing.T, pid int) (m Memory) {
 		case "RssFile:":
 			m.mapped = kib << 10
 		case "VmHWM:":
-			m.peak = kib << 10
+			m.Peak = kib << 10
 		}
 	}
 	return m
