@@ -95,10 +95,9 @@ const steps = {
     await goTo(operator, `keys/${id}`);
     await operator.change('Rotate');
     await operator.control('Done').waitFor();
-    for (let i = 0; i < 3; i++) {
-      await operator.page.keyboard.press('Escape');
-      await operator.drawn();
-    }
+    // No script may run in between. Playwright runs it as a user's gesture, after which the page may refuse Escape once more.
+    for (let i = 0; i < 3; i++) await operator.page.keyboard.press('Escape', { delay: 100 });
+    await operator.drawn();
     assert.match(await operator.page.locator('dialog[open]').innerText(), /sk_live_\w{30}/);
     await operator.press('Done');
   },
