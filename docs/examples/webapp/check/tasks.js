@@ -372,6 +372,11 @@ await task("change one's address", async () => {
   assert.match((await site.nextMail('cyra@example.com')).text, /address/);
 });
 
+await task('hand a team over, as an owner must before deleting the account', async () => {
+  await ada.press('members', 'cyra: viewer', 'Make owner');
+  await ada.sees('cyra: owner');
+});
+
 await task('create and revoke keys', async () => {
   await bob.submit('Create a key', { Name: 'backup' });
   await bob.submit('Add', { Note: 'save the key' });
@@ -479,8 +484,18 @@ await task('list sessions, and sign out everywhere', async () => {
   await cyra.sees('Mail me a reset link');
 });
 
-await task('delete the account, and get a webhook for that', async () => {
+await task('delete nothing without a confirmation', async () => {
   await bob.submit('Create a team', { Name: 'Last' });
+  await bob.submit('Add', { Note: 'still here' });
+  bob.agrees = false;
+  for (const [button, fields] of forms({ 'Delete all notes': {}, 'Delete this team': {}, 'Delete the account': { Password: password } })) {
+    await bob.submit(button, fields);
+    await bob.sees('still here');
+  }
+  bob.agrees = true;
+});
+
+await task('delete the account, and get a webhook for that', async () => {
   await bob.submit('Delete this team');
   assert.deepEqual(await bob.entries('organizations'), ['bob']);
   await bob.submit('Delete the account', { Password: password });

@@ -10,6 +10,8 @@ export class Visitor {
   dialogs = [];
   /** What the visitor types into a dialog. @type {(question: string) => string} */
   reply = () => '';
+  /** Whether the visitor answers a dialog with "OK". */
+  agrees = true;
 
   /** @param {Page} page */
   constructor(page) {
@@ -18,7 +20,7 @@ export class Visitor {
     page.on('pageerror', (error) => assert.fail(error));
     page.on('dialog', (dialog) => {
       this.dialogs.push(dialog.message());
-      return dialog.accept(this.reply(dialog.message()));
+      return this.agrees ? dialog.accept(this.reply(dialog.message())) : dialog.dismiss();
     });
   }
 
