@@ -69,8 +69,11 @@ func largeBackup(t *testing.T, c harness.Control) (file string, size int64) {
 	}
 	file = filepath.Join(t.TempDir(), "backup")
 	harness.WriteExample(t, file+".ndjson", lines.String())
-	c.Operate(t, 1, "import", file+".ndjson")
-	c.Operate(t, 1, "backup", file)
+	for _, args := range [][]string{{"import", file + ".ndjson"}, {"backup", file}} {
+		if _, said, err := c.Command(t, 1, args...); err != nil { // on a busy machine, these take longer than Operate waits
+			t.Fatalf("%s: %v: %s", args[0], err, said)
+		}
+	}
 	info, err := os.Stat(file)
 	if err != nil {
 		t.Fatal(err)
@@ -101,6 +104,14 @@ func TestRestore_WithTenAmountsOfSpace_Long(t *testing.T) {
 					outcome = "warned"
 				}
 				outcomes[outcome]++
+				if outcome == "warned" && percent < 150 { // too little for the parts and the new database together
+					harness.Eventually(t, 6*harness.ReadyWithin, "the status names the disk", func() error {
+						if status, _, _ := c.Command(t, 1, "cluster", "status"); !strings.Contains(status, "free space if it is full") {
+							return fmt.Errorf("%d%%: %s", percent, status)
+						}
+						return nil
+					})
+				}
 				disk.leave(t, 10*size)
 				harness.Eventually(t, 6*harness.ReadyWithin, "the node with the small disk agrees", func() error {
 					_, _, alive := c.Command(t, nodes, "key", "show", "first")
