@@ -1,3 +1,4 @@
+import { AsyncLocalStorage } from "node:async_hooks";
 import type { Sluice } from "./client.js";
 import { asNumber, type FailureOptions, maxUnits, withoutVerdict } from "./decide.js";
 import type { LimitCheck } from "./types.gen.js";
@@ -43,8 +44,8 @@ export class SluiceStore {
   readonly #sluice: Sluice;
   readonly #options: StoreOptions;
   #limiter?: LimiterOptions;
-  /** By key: the recent requests that have spent nothing, although the limiter may give a hit back for each. The oldest come first. */
-  readonly #unspent = new Map<string, { count: number; until: number }>();
+  /** Whether the current request has spent a unit. The limiter may also give back the hit of a refusal, and names only its key. */
+  readonly #hit = new AsyncLocalStorage<{ spent: boolean }>();
 
   constructor(sluice: Sluice, options: StoreOptions = {}) {
     this.prefix = options.prefix ?? "rl:";
@@ -59,17 +60,16 @@ export class SluiceStore {
 
   async increment(key: string): Promise<Hits> {
     const check = this.#checkOf(key);
+    const hit = { spent: false };
+    this.#hit.enterWith(hit); // before the first await, so that the rest of the limiter's work on this request has it too
     if (check.limit > maxUnits) return uncounted(1, check);
     try {
       const { allowed, limit, remaining, reset_at } = await this.#sluice.check(check);
-      if (!allowed) this.#noteUnspent(key);
+      hit.spent = allowed;
       return { totalHits: allowed ? Math.max(limit - remaining, 1) : check.limit + 1, resetTime: new Date(reset_at) };
     } catch (error) {
       const { refusal } = withoutVerdict(error, this.#options);
-      if (!refusal) {
-        this.#noteUnspent(key);
-        return uncounted(1, check);
-      }
+      if (!refusal) return uncounted(1, check);
       // Express responds with the status and headers of an error.
       const headers = refusal.status === 503 ? { "Retry-After": "1" } : {};
       throw Object.assign(new Error(String(refusal.detail)), { status: refusal.status, headers });
@@ -85,30 +85,14 @@ export class SluiceStore {
 
   /** The limiter calls it after the response, and does not catch its errors. So a failure only goes to `onError`, and the hit stays counted. */
   async decrement(key: string): Promise<void> {
+    if (this.#hit.getStore()?.spent === false) return;
     const check = this.#checkOf(key);
-    const unspent = this.#unspent.get(key);
-    if (unspent?.count && unspent.until > performance.now()) unspent.count--;
-    else if (check.limit <= maxUnits) await this.#sluice.refund(check).catch((error) => withoutVerdict(error, this.#options));
+    if (check.limit <= maxUnits) await this.#sluice.refund(check).catch((error) => withoutVerdict(error, this.#options));
   }
 
   async resetKey(key: string): Promise<void> {
     const check = this.#checkOf(key);
-    this.#unspent.delete(key);
     if (check.limit <= maxUnits) await this.#sluice.reset(check);
-  }
-
-  // The limiter may give back the hit of a refusal too, and does not say for which request. That must not free the hit of another.
-  // So for one window, such a request cancels one refund, as it would have kept its own hit in another store.
-  #noteUnspent(key: string): void {
-    if (!this.#limiter?.skipFailedRequests && !this.#limiter?.skipSuccessfulRequests) return;
-    const now = performance.now();
-    for (const [other, { until }] of this.#unspent) {
-      if (until > now) break;
-      this.#unspent.delete(other);
-    }
-    const count = (this.#unspent.get(key)?.count ?? 0) + 1;
-    this.#unspent.delete(key);
-    this.#unspent.set(key, { count, until: now + this.#limiter.windowMs });
   }
 
   // express-rate-limit only logs an error of init. So every request checks the options, and none is limited by another rule.

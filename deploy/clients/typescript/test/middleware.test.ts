@@ -231,3 +231,17 @@ test("store: a refusal that counts as a success frees no hit", async (t) => {
     assert.equal(guesses, 2);
   }
 });
+
+test("store: earlier refusals cost no later success its refund", async (t) => {
+  const prefix = randomUUID();
+  const guard = limiter({ skipSuccessfulRequests: true }, prefix);
+  const url = await expressApp(t, guard);
+  const check = { key: `${prefix}127.0.0.1`, limit: 2, window_seconds: 3600 };
+  await sluice.check({ ...check, cost: 2 });
+  for (let i = 0; i < 5; i++) assert.equal((await get(url)).status, 429);
+  await sluice.reset(check);
+  for (let i = 0; i < 5; i++) {
+    assert.equal((await get(url)).status, 200);
+    await eventually(async () => assert.equal((await guard.getKey("127.0.0.1"))?.totalHits, 0));
+  }
+});
