@@ -62,16 +62,16 @@ func (r repair) checkAddress(user *state.User, name string) error {
 		" belongs to the person you mean, name it by its id " + user.ID)
 }
 
-func (r repair) member(organizationID, name string) (*state.Membership, error) {
+func (r repair) member(organizationID, name string) (*state.User, *state.Membership, error) {
 	user, err := r.userFor(organizationID, name)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	m, err := r.cfg.State.Membership(organizationID, user.ID)
 	if err == nil && m == nil {
-		return nil, web.NewProblem(http.StatusNotFound, state.CodeNotFound, "the user is not a member of this organization: see `sluice member list`")
+		err = web.NewProblem(http.StatusNotFound, state.CodeNotFound, "the user is not a member of this organization: see `sluice member list`")
 	}
-	return m, err
+	return user, m, err
 }
 
 // AddMember makes a user a member at once, even if members must send invitations.
@@ -100,7 +100,10 @@ func (s *Service) SetRole(ctx context.Context, by Operator, organizationID, name
 	if err := checkRole(organizationID, role); err != nil {
 		return Member{}, err
 	}
-	m, err := r.member(organizationID, name)
+	user, m, err := r.member(organizationID, name)
+	if err == nil {
+		err = r.checkAddress(user, name)
+	}
 	if err != nil {
 		return Member{}, err
 	}
@@ -118,7 +121,7 @@ func (s *Service) SetRole(ctx context.Context, by Operator, organizationID, name
 // RemoveMember ends a membership.
 func (s *Service) RemoveMember(ctx context.Context, by Operator, organizationID, name, note string) error {
 	r := repair{s, by, note}
-	m, err := r.member(organizationID, name)
+	_, m, err := r.member(organizationID, name)
 	if err != nil {
 		return err
 	}

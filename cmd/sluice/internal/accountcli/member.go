@@ -89,6 +89,15 @@ func (a memberArguments) find(ctx context.Context, at call, list adminapi.Endpoi
 	return id, err
 }
 
+// named is find for the calls about members. The operators' listener gets the name as it was typed, because it decides whether an
+// address proves who its account is.
+func (a memberArguments) named(ctx context.Context, at call) (string, error) {
+	if !at.Public {
+		return a.User, adminclient.CheckName(a.User, "a user")
+	}
+	return a.find(ctx, at, publicListMembers)
+}
+
 // userField returns the field of a body that takes this id or name of a user.
 func (at call) userField(user string) string {
 	switch {
@@ -141,7 +150,7 @@ type memberRoleCommand struct {
 // Run changes the role.
 func (c *memberRoleCommand) Run(ctx context.Context, env shell.Env) error {
 	return c.in(ctx, env, adminclient.UserFirst, c.Organization, func(ctx context.Context, at call) error {
-		user, err := c.find(ctx, at, publicListMembers)
+		user, err := c.named(ctx, at)
 		if err != nil {
 			return err
 		}
@@ -158,7 +167,7 @@ type memberRemoveCommand struct {
 // Run removes the member.
 func (c *memberRemoveCommand) Run(ctx context.Context, env shell.Env) error {
 	return c.in(ctx, env, adminclient.UserFirst, c.Organization, func(ctx context.Context, at call) error {
-		user, err := c.find(ctx, at, publicListMembers)
+		user, err := c.named(ctx, at)
 		if err != nil {
 			return err
 		}

@@ -131,7 +131,7 @@ type orgTransferCommand struct {
 // Run transfers the organization.
 func (c *orgTransferCommand) Run(ctx context.Context, env shell.Env) error {
 	return c.in(ctx, env, adminclient.UserFirst, c.Organization, func(ctx context.Context, at call) error {
-		user, err := c.find(ctx, at, publicListMembers)
+		user, err := c.named(ctx, at)
 		if err != nil {
 			return err
 		}

@@ -49,6 +49,8 @@ func TestCommands_OperatorRepairs(t *testing.T) {
 		{operator, "invitation withdraw Shop ada", 0, "withdrawn"},
 		{operator, "invitation list Shop", 0, "^$"},
 		{operator, "member remove Shop eve", 1, "needs an active owner"},
+		{operator, "org transfer Shop ada@example.com", 1, "anyone may have registered this address"},
+		{operator, "member set-role default ada@example.com admin", 1, "anyone may have registered this address"},
 		{operator, "org transfer Shop ada --note stolen", 0, ": Shop"},
 		{operator, "audit --event organization.transferred", 0, "operator.*" + thief.ID + ".*stolen"},
 		{operator, "member remove Shop eve", 0, "removed"},
