@@ -96,7 +96,7 @@ func newBypassSearch(set *Settings) *bypassSearch {
 			s.addPolicy(p, set.Routes())
 		}
 	}
-	s.methods = slices.Concat(usualMethods, []string{http.MethodHead, http.MethodOptions})
+	s.methods = slices.Concat(UsualMethods, []string{http.MethodHead, http.MethodOptions})
 	var named []string
 	for _, r := range set.Routes() {
 		at := &s.routes[r.Slot()]

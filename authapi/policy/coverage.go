@@ -1,7 +1,6 @@
 package policy
 
 import (
-	"cmp"
 	"fmt"
 	"net/http"
 	"slices"
@@ -40,21 +39,21 @@ const (
 	Uncounted
 )
 
-// usualMethods are the methods that warnings consider.
-var usualMethods = []string{http.MethodGet, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete}
+// UsualMethods are the methods that warnings consider.
+var UsualMethods = []string{http.MethodGet, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete}
 
-// Coverage returns the callers that a route admits, and how each pays.
-func (set *Settings) Coverage(r *route.CompiledRoute) map[Caller]Payment {
-	plans := append(set.Plans(), "")
+// Coverage returns the callers with a plan that a route admits, and how each pays. The plan is a stored name, or PlanNone.
+func (set *Settings) Coverage(r *route.CompiledRoute, plan string) map[Caller]Payment {
+	name := set.PlanName(plan)
+	if plan == PlanNone {
+		name = ""
+	}
 	coverage := map[Caller]Payment{}
-	for _, method := range usualMethods {
+	for _, method := range UsualMethods {
 		need := r.Requirement([]byte(method))
-		for _, plan := range plans {
-			for _, kind := range callerKinds {
-				payment := set.payment(&need, kind, plan)
-				if payment != 0 {
-					coverage[Caller{kind, cmp.Or(set.StoredPlan(plan), PlanNone), method}] = payment
-				}
+		for _, kind := range callerKinds {
+			if payment := set.payment(&need, kind, name); payment != 0 {
+				coverage[Caller{kind, plan, method}] = payment
 			}
 		}
 	}
@@ -74,7 +73,7 @@ func UncountedWarning(set *Settings, kind string, before, after Account) string 
 	}
 	var uncounted, unpaid, warnings []string
 	for _, r := range set.Routes() {
-		for _, method := range usualMethods {
+		for _, method := range UsualMethods {
 			need := r.Requirement([]byte(method))
 			switch payment := set.payment(&need, kind, now); {
 			case set.payment(&need, kind, was) != Counted:

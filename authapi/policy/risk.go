@@ -79,7 +79,7 @@ func (set *Settings) MemberRisk(role string, org *state.Organization) Risk {
 // RoutesAtRisk returns the sorted names of the routes at which a risk comes true. The risk must come from this Settings.
 func (set *Settings) RoutesAtRisk(risk Risk) (names []string) {
 	for _, r := range set.Routes() {
-		if slices.ContainsFunc(usualMethods, func(method string) bool { return set.comesTrue(risk, r, method) }) {
+		if slices.ContainsFunc(UsualMethods, func(method string) bool { return set.comesTrue(risk, r, method) }) {
 			names = append(names, r.Name)
 		}
 	}

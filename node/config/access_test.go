@@ -187,7 +187,7 @@ func TestAccess_Coverage(t *testing.T) {
 	for name, want := range map[string][]string{
 		"app": {policy.OwnersKeys, policy.OwnersTokens}, "own": {policy.OwnersKeys}, "deploy": {policy.ForeignTokens},
 	} {
-		coverage := set.Coverage(set.Route([]byte(name)))
+		coverage := set.Coverage(set.Route([]byte(name)), policy.PlanNone)
 		got := slices.DeleteFunc([]string{policy.OwnersKeys, policy.OwnersTokens, policy.ForeignTokens}, func(kind string) bool {
 			return coverage[policy.Caller{Kind: kind, Plan: policy.PlanNone, Method: "GET"}] == 0
 		})

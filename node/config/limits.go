@@ -363,7 +363,7 @@ func (r RuleConfig) seconds() float64 {
 
 // fillRule gives the rule at key the defaults that depend on its other settings.
 func (c *Config) fillRule(key string, r *RuleConfig) {
-	if _, named := c.origins.Exactly(key + ".algorithm"); r.Window.IsPeriod() && !named {
+	if r.Window.IsPeriod() && (c.origins == nil || !c.origins.Named(key+".algorithm")) {
 		r.Algorithm = "fixed_window"
 	}
 	r.fillBurst()

@@ -54,10 +54,12 @@ func coverageAgrees(t *testing.T, seed uint64) {
 	set.UseIssuers(settings.Issuers)
 	set.UseSelfService(settings.SelfService)
 	for _, r := range set.Routes() {
-		coverage := set.Coverage(r)
 		for asked, want := range sampled {
-			got := coverage[asked.Caller]
-			if isFree := got == policy.Free && want != 0; asked.route == r.Name && got != want && !isFree {
+			if asked.route != r.Name {
+				continue
+			}
+			got := set.Coverage(r, asked.Plan)[asked.Caller]
+			if isFree := got == policy.Free && want != 0; got != want && !isFree {
 				t.Fatalf("%+v: the coverage has %d, and the cells have %d, with\n%s", asked, got, want, d.settings())
 			}
 		}

@@ -344,6 +344,9 @@ func (r *Rule) AdmitsEnvironment(environment string) bool {
 	return r.environments == nil || slices.Contains(r.environments, environment)
 }
 
+// Plans returns the plans that may pass, sorted, or nil if all may. The caller must not change them.
+func (r *Rule) Plans() []string { return r.plans }
+
 // common returns the plans or environments that meet two rules. nil stands for all.
 func common(a, b []string) []string {
 	switch {

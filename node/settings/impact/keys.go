@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/policy"
 	"sluice/raftfsm/state"
 )
 
@@ -56,8 +57,8 @@ func (c *Change) ownersScopes(routes []routeChange, deadline time.Time) map[owne
 func (c *Change) TakenScopes() []string {
 	taken := map[string]bool{} // true if a key has the scope
 	for _, r := range c.routes() {
-		for caller := range r.before {
-			for _, scope := range r.scopesBefore(caller.Method) {
+		for _, method := range policy.UsualMethods {
+			for _, scope := range r.scopesBefore(method) {
 				if c.After.ForeignScope(scope) && !c.Before.ForeignScope(scope) && c.After.RuleNeeds(scope) {
 					taken[scope] = false
 				}

@@ -11,41 +11,79 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// coverage is the result of [policy.Settings.Coverage].
-type coverage map[policy.Caller]policy.Payment
+// coverage is a route under some settings. Its zero value stands for no route.
+type coverage struct {
+	set   *policy.Settings
+	route *route.CompiledRoute
+}
 
-// routeChange is a route of the new settings. before is nil if the route is new, or if the previous settings are not known.
+// of returns the callers with a plan that the route admits. It is computed only for the plans that customers have, because
+// all routes and plans together would cost their product.
+func (v coverage) of(plan string) map[policy.Caller]policy.Payment {
+	if v.route == nil {
+		return nil
+	}
+	return v.set.Coverage(v.route, plan)
+}
+
+// ofAll is of for all plans.
+func (v coverage) ofAll() map[policy.Caller]policy.Payment {
+	all := v.of(policy.PlanNone)
+	for _, plan := range v.set.Plans() {
+		maps.Copy(all, v.of(v.set.StoredPlan(plan)))
+	}
+	return all
+}
+
+// rule returns the route's rule for a method, or nil.
+func (v coverage) rule(method string) *route.Rule {
+	if v.route == nil {
+		return nil
+	}
+	return v.route.Requirement([]byte(method)).Rule
+}
+
+// routeChange is a route of the new settings. before is zero if the route is new, or if the previous settings are not known.
 type routeChange struct {
 	name          string
 	before, after coverage
-	// served is the coverage of the route that had the requests for this route's path, or nil.
+	// served is the route that had the requests for this route's path, or zero.
 	served coverage
-	old    *route.CompiledRoute // nil if before is
 }
 
-// scopesBefore returns the scopes that a request has needed. r.old must not be nil.
+// scopesBefore returns the scopes that a request has needed.
 func (r routeChange) scopesBefore(method string) []string {
-	return r.old.Requirement([]byte(method)).Rule.Scopes
+	if rule := r.before.rule(method); rule != nil {
+		return rule.Scopes
+	}
+	return nil
 }
 
-// losesScopedKeys reports whether the route ceases to admit some keys of owners that have needed a scope.
+// losesScopedKeys reports whether the route may cease to admit some keys of owners that have needed a scope.
 func (r routeChange) losesScopedKeys() bool {
-	for caller := range r.before {
-		if _, stays := r.after[caller]; !stays && caller.Kind == policy.OwnersKeys && len(r.scopesBefore(caller.Method)) > 0 {
+	return slices.ContainsFunc(policy.UsualMethods, func(method string) bool {
+		was, is := r.before.rule(method), r.after.rule(method)
+		switch {
+		case len(r.scopesBefore(method)) == 0:
+			return false
+		case is == nil || !slices.Equal(was.Plans(), is.Plans()):
 			return true
 		}
-	}
-	return false
+		// Both rules treat all their plans alike, so one stands for the others.
+		caller := policy.Caller{Kind: policy.OwnersKeys, Plan: policy.PlanNone, Method: method}
+		if len(is.Plans()) > 0 {
+			caller.Plan = r.after.set.StoredPlan(is.Plans()[0])
+		}
+		return r.before.of(caller.Plan)[caller] != 0 && r.after.of(caller.Plan)[caller] == 0
+	})
 }
 
 func (c *Change) routes() (all []routeChange) {
 	for _, r := range c.After.Routes() {
-		change := routeChange{name: r.Name, after: c.After.Coverage(r)}
-		if old := c.previous(r); old != nil {
-			change.old, change.before = old, c.Before.Coverage(old)
-			change.served = change.before
-		} else if broader := c.servedBefore(r); broader != nil {
-			change.served = c.Before.Coverage(broader)
+		change := routeChange{name: r.Name, before: coverage{c.Before, c.previous(r)}, after: coverage{c.After, r}}
+		change.served = change.before
+		if change.served.route == nil {
+			change.served.route = c.servedBefore(r)
 		}
 		all = append(all, change)
 	}
@@ -136,15 +174,15 @@ func (who customer) callerKinds(set *policy.Settings) []string {
 
 // begunToAdmit reports whether a route admits a customer, all of whose live requests for its path were refused before.
 func (c *Change) begunToAdmit(who customer, r routeChange) bool {
-	admits := func(v coverage, set *policy.Settings) bool {
-		for caller := range v {
-			if caller.Plan == who.planIn(set) && slices.Contains(who.callerKinds(set), caller.Kind) {
+	admits := func(v coverage) bool {
+		for caller := range v.of(who.planIn(v.set)) {
+			if slices.Contains(who.callerKinds(v.set), caller.Kind) {
 				return true
 			}
 		}
 		return false
 	}
-	return r.served != nil && !admits(r.served, c.Before) && admits(r.after, c.After)
+	return r.served.route != nil && !admits(r.served) && admits(r.after)
 }
 
 // lacksScopes reports whether the customer's keys are known to have lacked a scope for a request to the route.
@@ -164,14 +202,16 @@ type losses struct {
 // access returns what a customer loses at a route.
 func (c *Change) access(who customer, r routeChange) (lost losses) {
 	kinds := who.callerKinds(cmp.Or(c.Before, c.After))
-	before, oldPlan, plan := r.before, "", who.planIn(c.After)
+	plan := who.planIn(c.After)
+	var before map[policy.Caller]policy.Payment
 	if c.Before != nil {
-		oldPlan = who.planIn(c.Before)
+		before = r.before.of(who.planIn(c.Before))
 	} else if c.losesPlan(cmp.Or(who.plan, who.inherited)) {
-		before = r.after // the lost plan's terms are not known, so compare with those of all plans
+		before = r.after.ofAll() // the lost plan's terms are not known, so compare with those of all plans
 	}
+	after := r.after.of(plan)
 	for caller, was := range before {
-		if !slices.Contains(kinds, caller.Kind) || oldPlan != "" && caller.Plan != oldPlan {
+		if !slices.Contains(kinds, caller.Kind) {
 			continue
 		}
 		if caller.Kind == policy.OwnersKeys && who.lacksScopes(r, caller.Method) {
@@ -181,8 +221,8 @@ func (c *Change) access(who customer, r routeChange) (lost losses) {
 		if who.kind == kindOrganization {
 			caller.Kind = who.callerIn(c.After)
 		}
-		payment, admitted := r.after[caller]
-		_, keysPass := r.after[policy.Caller{Kind: policy.OwnersKeys, Plan: plan, Method: caller.Method}]
+		payment, admitted := after[caller]
+		_, keysPass := after[policy.Caller{Kind: policy.OwnersKeys, Plan: plan, Method: caller.Method}]
 		switch {
 		case admitted:
 			lost.counting = lost.counting || (was == policy.Counted && payment == policy.Uncounted)
