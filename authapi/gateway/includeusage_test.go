@@ -87,6 +87,11 @@ func TestIncludeUsage(t *testing.T) {
 	}
 }
 
+func breaksBeforeUsage(w http.ResponseWriter, r *http.Request) {
+	events(chatText+`data: {"choices":[{"delta":{},"finish_reason":"stop"}]}`+"\n\n")(w, r)
+	panic(http.ErrAbortHandler)
+}
+
 func TestIncludeUsage_ByPath(t *testing.T) {
 	t.Parallel()
 	fields := authapi.CostSource{Fields: []string{"usage.total_tokens"}, Default: defaultCost, PerEvent: eventCost}
@@ -105,6 +110,7 @@ func TestIncludeUsage_ByPath(t *testing.T) {
 		"a broken stream":          {true, fields, "/chat", events(chatText), eventCost, ""},
 		"a cost in a header":       {true, header, "/completions", chatModel, eventCost, "Compare token_prices, cost_fields or cost_header"},
 		"an upstream that ignores": {true, fields, "/completions", events(chatText + chatDone), defaultCost, "may not support stream_options"},
+		"broken before its usage":  {true, fields, "/completions", breaksBeforeUsage, eventCost, "may not support stream_options"},
 		"without the default":      {false, fields, "/chat/completions", chatModel, eventCost, "exact = true and include_usage = true"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -154,8 +154,8 @@ func (m *Finder) Judge(a *Answer) (int64, Outcome) {
 		return cost, Stated
 	case a.delivers() && cause == Unasked:
 		return cost, Unpriced // if its events were counted, a client could get the input for free by the way it writes its request
-	case a.MustState && m.HasFields() && lacksCost && FinishedStream(a):
-		return 0, Unpriced // its events would leave out the input
+	case a.MustState && m.HasFields() && lacksCost && FinishedStream(a) && (a.Complete || !early):
+		return 0, Unpriced // its events would leave out the input; a stream that broke while its usage was due pays for them
 	case a.delivers() && cause == Dropped && a.Body.decoded(a.Delivered) == 0:
 		return cost, ProviderFault
 	case m.CountsEvents(a): // the name of an error cannot tell who has caused it, so it plays no part
