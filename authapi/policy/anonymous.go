@@ -154,15 +154,19 @@ const policyPreflights = policyDocuments + ".preflights"
 // newPreflightLimits returns the limits by [route.CompiledRoute.Slot]. Routes share a bucket, unless they allow more than the rest.
 func (p *policies) newPreflightLimits(routes []*route.CompiledRoute) []*Limit {
 	index := slices.Index(builtInNames, policyPreflights)
-	general := newLimit(policyPreflights, index, p.preflightRule(nil))
+	var plans []*Limit
+	for _, plan := range slices.Sorted(maps.Keys(p.keyPlans)) { // in order, so that all nodes choose the same of two equal rates
+		plans = append(plans, p.keyPlans[plan])
+	}
+	general := newLimit(policyPreflights, index, p.preflightRule(nil, plans))
 	list := slices.Repeat([]*Limit{general}, len(routes)+1)
 	for _, r := range routes {
-		rule := p.preflightRule(r)
+		rule := p.preflightRule(r, plans)
 		if !moreGenerous(rule, general.Rule) {
 			continue
 		}
 		counter := r
-		for counter.Parent != nil && p.preflightRule(counter.Parent) == rule {
+		for counter.Parent != nil && p.preflightRule(counter.Parent, plans) == rule {
 			counter = counter.Parent
 		}
 		own := newLimit(policyPreflights, index, rule)
@@ -173,7 +177,7 @@ func (p *policies) newPreflightLimits(routes []*route.CompiledRoute) []*Limit {
 }
 
 // preflightRule returns the greater of the limit for documents and the highest rate of one caller at a route (nil for none).
-func (p *policies) preflightRule(r *route.CompiledRoute) limiter.Rule {
+func (p *policies) preflightRule(r *route.CompiledRoute, plans []*Limit) limiter.Rule {
 	highest := p.documents.Rule
 	consider := func(l *Limit) {
 		if !isRate(l.Rule) || l.Rule.Length() < 1 { // CheckPolicies also runs for rules that are not valid
@@ -191,8 +195,8 @@ func (p *policies) preflightRule(r *route.CompiledRoute) limiter.Rule {
 	consider(p.addresses[r.Slot()].anonymous)
 	consider(p.apiKey)
 	consider(p.user)
-	for _, plan := range slices.Sorted(maps.Keys(p.keyPlans)) { // in order, so that all nodes choose the same of two equal rates
-		consider(p.keyPlans[plan])
+	for _, plan := range plans {
+		consider(plan)
 	}
 	for _, c := range p.configured {
 		if !c.limitsEachCallerAt(r) {

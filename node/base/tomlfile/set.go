@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/pelletier/go-toml/v2"
 
@@ -510,18 +511,24 @@ func example(v reflect.Value) string {
 	return `{ name = { limit = 10 } }`
 }
 
+// fieldIndexes has a map[string][]int for each type of struct: the indexes of its fields by their names in TOML. Reading the tags for
+// each value would take most of the time of a large file.
+var fieldIndexes sync.Map
+
 // FieldNamed finds the field of a struct by its name in TOML. It also searches embedded structs.
 func FieldNamed(v reflect.Value, name string) (reflect.Value, bool) {
-	t := v.Type()
-	for i := range t.NumField() {
-		if t.Field(i).Anonymous {
-			if field, ok := FieldNamed(v.Field(i), name); ok {
-				return field, true
+	indexes, known := fieldIndexes.Load(v.Type())
+	if !known {
+		byName := map[string][]int{}
+		for _, field := range reflect.VisibleFields(v.Type()) {
+			if tag, ok := field.Tag.Lookup("toml"); ok && byName[tag] == nil {
+				byName[tag] = field.Index
 			}
 		}
-		if tag, ok := t.Field(i).Tag.Lookup("toml"); ok && tag == name {
-			return v.Field(i), true
-		}
+		indexes, _ = fieldIndexes.LoadOrStore(v.Type(), byName)
+	}
+	if index, ok := indexes.(map[string][]int)[name]; ok {
+		return v.FieldByIndex(index), true
 	}
 	return reflect.Value{}, false
 }
