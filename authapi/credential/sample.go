@@ -26,7 +26,6 @@ type Sample struct {
 	Claims           map[string][]string // as in [issuer.Sample]
 }
 
-
 // SampleOwner is the owner of a sample's key or token.
 const SampleOwner = "owner"
 
