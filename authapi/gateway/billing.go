@@ -276,7 +276,8 @@ func (b *billing) stopReading(complete bool) policy.Ending {
 	if complete {
 		a.Complete, a.Ended = true, true
 	}
-	a.Delivered, a.Unasked, a.MustState = b.delivered(), b.x.unasked(), mustState(b.x.route.CompiledRoute)
+	a.Delivered, a.Unasked, a.MustState = b.delivered(), b.x.unasked(), b.x.mustState()
+	a.Asked = b.x.chat != nil && !a.Unasked
 	if a.Complete && b.src != nil {
 		a.Trailer = b.src.trailer.clone()
 	}

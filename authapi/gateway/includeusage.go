@@ -95,11 +95,8 @@ func (out *outgoing) contentEncoding() string {
 // unasked reports whether include_usage applies, and the upstream was not asked for the usage.
 func (x *exchange) unasked() bool { return x.chat != nil && (x.obscured || !x.chat.Asks()) }
 
-// mustState reports whether a route's finished streams must state their cost. Only include_usage = false lets them pay by events,
-// because that leaves the input free.
-func mustState(r *route.CompiledRoute) bool {
-	return r.Settings.IncludeUsage || r.Settings.IncludeUsageByPath
-}
+// mustState reports whether the route has left it to the request's path to ask for the usage, and the path is of another kind.
+func (x *exchange) mustState() bool { return x.route.Settings.IncludeUsageByPath && x.chat == nil }
 
 // unstatedStreamCure says what to do if the exchange's stream was finished, and has stated no cost.
 func (x *exchange) unstatedStreamCure() string {

@@ -14,6 +14,7 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/gateway/chatusage"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/traffic/requestlog"
 )
@@ -87,15 +88,11 @@ func TestIncludeUsage(t *testing.T) {
 	}
 }
 
-func breaksBeforeUsage(w http.ResponseWriter, r *http.Request) {
-	events(chatText+`data: {"choices":[{"delta":{},"finish_reason":"stop"}]}`+"\n\n")(w, r)
-	panic(http.ErrAbortHandler)
-}
-
 func TestIncludeUsage_ByPath(t *testing.T) {
 	t.Parallel()
 	fields := authapi.CostSource{Fields: []string{"usage.total_tokens"}, Default: defaultCost, PerEvent: eventCost}
 	header := authapi.CostSource{Header: "X-Cost", Default: defaultCost, PerEvent: eventCost}
+	sheet := authapi.CostSource{Tokens: &price.Sheet{Input: 3e6, Output: 15e6}, Default: defaultCost}
 	for name, tt := range map[string]struct {
 		byPath   bool
 		source   authapi.CostSource
@@ -109,8 +106,8 @@ func TestIncludeUsage_ByPath(t *testing.T) {
 		"another path":             {true, fields, "/chat", chatModel, defaultCost, "exact = true and include_usage = true"},
 		"a broken stream":          {true, fields, "/chat", events(chatText), eventCost, ""},
 		"a cost in a header":       {true, header, "/completions", chatModel, eventCost, "Compare token_prices, cost_fields or cost_header"},
-		"an upstream that ignores": {true, fields, "/completions", events(chatText + chatDone), defaultCost, "may not support stream_options"},
-		"broken before its usage":  {true, fields, "/completions", breaksBeforeUsage, eventCost, "may not support stream_options"},
+		"an upstream that ignores": {true, fields, "/completions", events(chatText + chatDone), eventCost, "may not support stream_options"},
+		"ignored, by token prices": {true, sheet, "/completions", events(chatText + chatDone), defaultCost, "may not support stream_options"},
 		"without the default":      {false, fields, "/chat/completions", chatModel, eventCost, "exact = true and include_usage = true"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -15,8 +15,8 @@ func Quote(s *edge.Sampled, stored, path string, status int, respond func(asked 
 	finders := s.Admission.Finders()
 	asked := needsUsage(s.Route, []byte(path), finders)
 	header, body := respond(asked)
-	a := price.Answer{Status: status, Header: header, Ended: true, Complete: true, Delivered: int64(len(body))}
-	a.Body, a.MustState = price.NewBody(header, finders, s.Route.Tagger), mustState(s.Route)
+	a := price.Answer{Status: status, Header: header, Ended: true, Complete: true, Delivered: int64(len(body)), Asked: asked}
+	a.Body, a.MustState = price.NewBody(header, finders, s.Route.Tagger), s.Route.Settings.IncludeUsageByPath && !asked
 	a.Body.Scan([]byte(body))
 	a.Body.Close()
 	return policy.Quote(s.Admission, stored, &policy.Ending{Kind: policy.Answered, Status: a.Status, Answer: &a, Tag: s.Route.Tagger.Tag(&a)})

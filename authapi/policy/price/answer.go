@@ -22,6 +22,8 @@ type Answer struct {
 	Unasked bool
 	// MustState means that a finished stream whose fields state no cost pays the default cost, and not its events.
 	MustState bool
+	// Asked means that the upstream was asked for the usage.
+	Asked bool
 }
 
 // FinishedStream reports whether the answer is a successful stream that the upstream has finished. a may be nil.
@@ -146,16 +148,17 @@ func (m *Finder) Judge(a *Answer) (int64, Outcome) {
 	}
 	stated := inHeader || greatestField >= 0
 	failedBeforeOutput := seen.failed() && !seen.served
-	placeholder := a.Body.stream && header == 0 && greatestField <= 0 // in a stream, 0 is not a cost
-	early := a.Body.DeclaresStream() && seen.usageDue                 // a finish_reason ends the output, but the final usage comes after it
-	lacksCost := cost == 0 && (m.sheet == nil || greatestField <= 0)  // a sheet's price of 0 is a cost
+	placeholder := a.Body.stream && header == 0 && greatestField <= 0     // in a stream, 0 is not a cost
+	early := a.Body.DeclaresStream() && seen.usageDue                     // a finish_reason ends the output, but the final usage comes after it
+	lacksCost := cost == 0 && (m.sheet == nil || greatestField <= 0)      // a sheet's price of 0 is a cost
+	ignoredAsking := a.Asked && m.impliesEvents && (a.Complete || !early) // and has not just broken off before its usage
 	switch cause := a.Cause(); {
 	case stated && a.finished() && !seen.failed() && !placeholder && !early:
 		return cost, Stated
 	case a.delivers() && cause == Unasked:
 		return cost, Unpriced // if its events were counted, a client could get the input for free by the way it writes its request
-	case a.MustState && m.HasFields() && lacksCost && FinishedStream(a) && (a.Complete || !early):
-		return 0, Unpriced // its events would leave out the input; a stream that broke while its usage was due pays for them
+	case (a.MustState || ignoredAsking) && m.HasFields() && lacksCost && FinishedStream(a):
+		return 0, Unpriced // its events would leave out the input
 	case a.delivers() && cause == Dropped && a.Body.decoded(a.Delivered) == 0:
 		return cost, ProviderFault
 	case m.CountsEvents(a): // the name of an error cannot tell who has caused it, so it plays no part

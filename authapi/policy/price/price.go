@@ -60,14 +60,15 @@ type Source struct {
 
 // Finder is a compiled Source. It is immutable.
 type Finder struct {
-	header       string
-	sheet        *Sheet // nil for none
-	fields       [][]string
-	prices       []int64
-	fallback     int64
-	perEvent     int64 // in millionths of a unit
-	pricesEvents bool  // even if perEvent is 0
-	readsModel   bool  // only in [List.AllFields]
+	header        string
+	sheet         *Sheet // nil for none
+	fields        [][]string
+	prices        []int64
+	fallback      int64
+	perEvent      int64 // in millionths of a unit
+	pricesEvents  bool  // even if perEvent is 0
+	impliesEvents bool  // perEvent comes from the sheet, so the seller has not chosen to bill finished streams by events
+	readsModel    bool  // only in [List.AllFields]
 }
 
 // IsSet reports whether s names a place for the cost.
@@ -110,7 +111,7 @@ func Compile(s Source) (*Finder, error) {
 		for i := range m.fields {
 			m.fields[i] = slices.DeleteFunc(m.fields[i], onceSurcharged)
 		}
-		m.sheet, m.perEvent = new(*s.Tokens), cmp.Or(m.perEvent, s.Tokens.Output)
+		m.sheet, m.perEvent, m.impliesEvents = new(*s.Tokens), cmp.Or(m.perEvent, s.Tokens.Output), s.PerEvent == 0
 	}
 	return m, nil
 }

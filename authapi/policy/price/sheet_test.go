@@ -270,3 +270,25 @@ func TestSheet_AWrittenPriceOfEventsStands(t *testing.T) {
 		t.Errorf("got %d, want 21", got)
 	}
 }
+
+// An upstream that ignores the request for the usage must not make the input free, unless the seller has chosen that.
+func TestSheet_AStreamWithoutItsUsage(t *testing.T) {
+	const text, stop = `{"choices":[{"delta":{"content":"a"}}],"usage":null}`, `{"choices":[{"delta":{},"finish_reason":"stop"}],"usage":null}`
+	for name, tt := range map[string]struct {
+		perEvent        int64
+		asked, complete bool
+		want            Outcome
+	}{
+		"asked":                   {0, true, true, Unpriced},
+		"broken before its usage": {0, true, false, Counted},
+		"include_usage = false":   {0, false, true, Counted},
+		"cost_per_event":          {7, true, true, Counted},
+	} {
+		m, _ := Compile(Source{Tokens: &digits, PerEvent: tt.perEvent})
+		a := read(sse, stream(text, stop), nil, m)
+		a.Asked, a.Complete = tt.asked, tt.complete
+		if _, got := m.Judge(a); got != tt.want {
+			t.Errorf("%s: got the outcome %d, want %d", name, got, tt.want)
+		}
+	}
+}
