@@ -295,7 +295,7 @@ func TestSetLive_WhileARequestIsAdmitted(t *testing.T) {
 
 	key := e.PutKey(nil, "limits:check")
 	check := func(body string) apitest.Answer {
-		return e.Do("POST", "/api/v1/limits/check", body, "X-API-Key", key, "Content-Type", "application/json")
+		return e.Do("POST", "/api/v1/limits/check-many", body, "X-API-Key", key, "Content-Type", "application/json")
 	}
 	for _, batch := range []string{"false", "true"} {
 		name := "c" + batch

@@ -250,7 +250,11 @@ func TestCheck_AllocatesNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		key := (&apitest.API{Server: srv, Cluster: cluster}).PutKey(nil, "limits:check")
-		h := apitest.NewHot(t, srv.Handler(), "POST /api/v1/limits/check HTTP/1.1\r\nHost: a\r\nX-API-Key: "+key+
+		path := "/api/v1/limits/check"
+		if strings.Contains(body, `"checks"`) {
+			path += "-many"
+		}
+		h := apitest.NewHot(t, srv.Handler(), "POST "+path+" HTTP/1.1\r\nHost: a\r\nX-API-Key: "+key+
 			"\r\nContent-Type: application/json\r\nContent-Length: "+strconv.Itoa(len(body))+"\r\n\r\n"+body)
 		wantNoAllocations(t, name, h)
 		if got, passes := h.Ctx.Response.Body(), body != refused; bytes.Contains(got, []byte(`"allowed":true`)) != passes || bytes.Contains(got, []byte(`"allowed":false`)) == passes {

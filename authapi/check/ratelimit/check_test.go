@@ -185,11 +185,10 @@ func TestCheck_Batch(t *testing.T) {
 	if o := check(e, key, object{"checks": []object{{"key": "x", "policy": "logins"}, {"key": "y", "policy": "logins", "cost": 0}}}); o["allowed"] != true {
 		t.Errorf("a batch that passes: %v", o)
 	}
-	// Clients also send batches where single checks go, but no single one where batches go.
 	one := object{"key": "z", "limit": 1, "window_seconds": 60}
 	a = e.Send("POST", checkPath, key, object{"checks": []object{one, one}})
-	if e.Want(a, 200, ""); len(a.Object(t)["checks"].([]any)) != 2 {
-		t.Errorf("a batch to %s: %s", checkPath, a.Body)
+	if e.Want(a, 422, "invalid_input"); !strings.Contains(a.Body, "check-many") {
+		t.Errorf("a batch to %s: got %s, want the right path", checkPath, a.Body)
 	}
 	if got := e.Fields(e.Send("POST", checksPath, key, one)); !got["checks"] || len(got) != 1 {
 		t.Errorf("a single check to %s: wrong fields %v", checksPath, got)
@@ -281,7 +280,11 @@ func TestCheck_Refuses(t *testing.T) {
 		{"{\"key\":\"\n\"}", 400, ""},
 		{`[]`, 400, ""}, {``, 400, ""}, {`{`, 400, ""}, {ok + ok, 400, ""}, {`{"key":"k",}`, 400, ""},
 	} {
-		a := e.Do("POST", checkPath, tt.body, "X-API-Key", key, "Content-Type", "application/json")
+		path := checkPath
+		if strings.HasPrefix(tt.body, `{"checks"`) {
+			path = checksPath
+		}
+		a := e.Do("POST", path, tt.body, "X-API-Key", key, "Content-Type", "application/json")
 		code := "invalid_json"
 		if tt.status == 422 {
 			code = "invalid_input"
@@ -341,10 +344,14 @@ func TestCheck_UndecidedGivesAllBack(t *testing.T) {
 		dark,
 	} {
 		before := e.Limits.Refunded()
-		a := e.Send("POST", checkPath, key, body)
-		e.Want(a, 503, "cluster_unavailable")
+		path := checkPath
+		_, batch := body["checks"]
+		if batch {
+			path = checksPath
+		}
+		e.Want(e.Send("POST", path, key, body), 503, "cluster_unavailable")
 		want := int64(2) // the caller's own unit, which two policies count
-		if _, batch := body["checks"]; batch && body["atomic"] == nil {
+		if batch && body["atomic"] == nil {
 			want += 2
 		}
 		if got := e.Limits.Refunded() - before; got != want {
