@@ -252,7 +252,7 @@ func TestEmptyValues_OthersWorkAsReleased(t *testing.T) {
 		{Args: []string{"limits", "explain", "key_1", "--policy", ""}, Call: `POST /v1/limits/explain {"subject":"key_1"}`, Answer: `{}`},
 		{Args: []string{"key", "update", "key_1", "--name", "a", "--scope", "", "--clear", ""}, Call: `POST /v1/keys/key_1 {"name":"a"}`, Answer: `{}`,
 			Stderr: "--scope is empty, so it is read as left out, and its default applies\nsluice: --clear is empty"},
-		{Args: []string{"key", "enable", "key_1", "--config", ""}, Call: `POST /v1/keys/key_1/enable {}`, Answer: `{}`, Stderr: "--config is empty"},
+		{Args: []string{"key", "enable", "key_1", "--config", ""}, Call: `POST /v1/keys/key_1/enable {}`, Answer: `{"enabled":true,"state":"enabled"}`, Stderr: "--config is empty"},
 		{Args: []string{"token", "revoke", "--issuer", "i", "--id", "j", "--for", "0s"}, Call: `POST /v1/tokens/revoke {"issuer":"i","token_id":"j"}`, Answer: `{}`,
 			Stderr: "--for is 0, so it is read as left out"},
 		{Args: []string{"org", "set-plan", "org_1", "", "--none"}, Call: `POST /v1/organizations/org_1/plan {"plan":""}`, Answer: `{}`},

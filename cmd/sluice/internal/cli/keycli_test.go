@@ -39,11 +39,12 @@ func TestKeyList_LimitZeroListsAll(t *testing.T) {
 
 func TestKeyCommands_CallTheAdminAPI(t *testing.T) {
 	t.Parallel()
-	const key = `{"id":"key_1","prefix":"sk_live_ab","name":"ci","organization_id":"org_1","scopes":["events:read"],"created_by":"usr_1","created_at":"then"}`
+	const key = `{"id":"key_1","prefix":"sk_live_ab","name":"ci","organization_id":"org_1","scopes":["events:read"],"created_by":"usr_1","created_at":"then",` +
+		`"enabled":true,"state":"enabled","effective_limits":[{"limit":5,"window_seconds":60,"source":"default"}]}`
 	const hashed = "49ae2cdbc42204d2fc202281424e72bdba301596bf692da600b49026eb24e406" // SHA-256 of sk_live_secret
 	clitest.CheckExchanges(t, []clitest.Exchange{
 		{Args: []string{"key", "list", "--organization", "org_1"}, Call: "GET /v1/keys?limit=100&organization_id=org_1 ",
-			Answer: `{"data":[` + key + `]}`, Stdout: "key_1  sk_live_ab  org_1         -      enabled  the plan's limit  -          ci\n"},
+			Answer: `{"data":[` + key + `]}`, Stdout: "key_1  sk_live_ab  org_1         -      enabled  limit 5 in 60s by default  -          ci\n"},
 		{Args: []string{"key", "show", "key_1"}, Call: "GET /v1/keys/key_1 ",
 			Answer: key, Stdout: "scopes        events:read"},
 		{Args: []string{"key", "show", "sk_live_secret"}, Call: "GET /v1/keys/" + hashed + " ",
@@ -78,7 +79,7 @@ func TestKeyCommands_CallTheAdminAPI(t *testing.T) {
 			Answer: `{"id":"key_1","organization_id":"org_1","enabled":false,"disabled_by":"operator"}`, Stdout: "disabled by operator\n"},
 		{Args: []string{"key", "rotate", "key_1", "--grace", "1m"}, Call: `POST /v1/keys/key_1/rotate {"grace_period_seconds":60}`,
 			Answer: `{"id":"key_1","key":"sk_new"}`, Stdout: "sk_new\n", Stderr: "shown only once"},
-		{Args: []string{"key", "set-limit", "key_1", "--none"}, Call: `POST /v1/keys/key_1/limit {"none":true}`, Answer: key, Stdout: "the plan's limit\n"},
+		{Args: []string{"key", "set-limit", "key_1", "--none"}, Call: `POST /v1/keys/key_1/limit {"none":true}`, Answer: key, Stdout: "limit 5 in 60s by default\n"},
 		{Args: []string{"key", "usage", "key_1"}, Call: "GET /v1/usage?by=day&format=json&key=key_1 ",
 			Answer: `{"data":[{"day":"2026-01-02","admitted":3}]}`, Stdout: "2026-01-02  3"},
 		{Args: []string{"key", "periods", "--owner", "acme"}, Call: "GET /v1/usage/periods?owner=acme ", Answer: `{"data":[{"spent":1234}]}`, Stdout: "1234"},
@@ -88,7 +89,7 @@ func TestKeyCommands_CallTheAdminAPI(t *testing.T) {
 
 func TestKeyCommands_CallThePublicAPI(t *testing.T) {
 	t.Parallel()
-	const key = `{"id":"key_1","name":"ci","organization_id":"org_1","key":"sk_new"}`
+	const key = `{"id":"key_1","name":"ci","organization_id":"org_1","key":"sk_new","enabled":true,"state":"enabled"}`
 	const me = "GET /api/v1/auth/me"
 	for _, test := range []struct {
 		args  string

@@ -109,7 +109,7 @@ func TestPolicy(t *testing.T) {
 		}
 		return path
 	}
-	const planned = "against version 4:\n~ limits.user.limit = 10 → 20\n! a note\nthe effects are not known, because the node runs an earlier release\n"
+	const planned = "against version 4:\n~ limits.user.limit = 10 → 20\n! a note\n"
 	for _, test := range []struct {
 		args     string
 		stdin    string

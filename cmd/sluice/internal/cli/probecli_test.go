@@ -165,10 +165,10 @@ func TestProbe_RefusesBeforeItSends(t *testing.T) {
 	const secret = "sk_live_secret"
 	empty := filepath.Join(t.TempDir(), "empty.pem")
 	nodetest.WriteFiles(t, map[string][]byte{empty: nil})
-	admin := clitest.Listener(t, func(w http.ResponseWriter, _ *http.Request) { // like a node of 0.9.0
+	admin := clitest.Listener(t, func(w http.ResponseWriter, _ *http.Request) { // ends the probe before it calls a site
 		w.Header().Set("Content-Type", "application/problem+json")
-		w.WriteHeader(http.StatusNotFound)
-		io.WriteString(w, `{"status":404,"code":"not_found","detail":"there is no POST of this path"}`)
+		w.WriteHeader(http.StatusForbidden)
+		io.WriteString(w, `{"status":403,"code":"forbidden","detail":"the node has refused"}`)
 	})
 	for line, want := range map[string]struct {
 		code int
@@ -184,9 +184,9 @@ func TestProbe_RefusesBeforeItSends(t *testing.T) {
 		"https://localhost --ca-file " + empty:              {cli.ExitUsage, "no certificate"},
 		"https://localhost --ca-file " + empty + "x":        {cli.ExitUsage, "no such file"},
 		"http://site.invalid --key " + secret:               {cli.ExitUsage, "site.invalid unencrypted"},
-		"http://site.invalid --yes --key " + secret:         {cli.ExitFailed, "too old for the probe"},
-		"http://site.invalid":                               {cli.ExitFailed, "too old for the probe"},
-		"https://site.invalid http://[::1] --key " + secret: {cli.ExitFailed, "too old for the probe"},
+		"http://site.invalid --yes --key " + secret:         {cli.ExitFailed, "the node has refused"},
+		"http://site.invalid":                               {cli.ExitFailed, "the node has refused"},
+		"https://site.invalid http://[::1] --key " + secret: {cli.ExitFailed, "the node has refused"},
 	} {
 		stdout, stderr, code := clitest.Run(t, nil, append([]string{"probe", "--admin", admin}, strings.Fields(line)...)...)
 		if code != want.code || !strings.Contains(stderr, want.text) || strings.Contains(stdout+stderr, secret) {
