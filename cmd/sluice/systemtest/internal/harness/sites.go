@@ -1,6 +1,7 @@
 package harness
 
 import (
+	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -92,7 +93,11 @@ var TodaysFiles = ShippedFiles(Repository)
 // GuideSite returns the nginx site of the guide, for one node.
 func (f ShippedFiles) GuideSite(t *testing.T) string {
 	t.Helper()
-	_, rest, _ := strings.Cut(string(ReadFile(t, filepath.Join(string(f), "docs/protect/nginx.md"))), "```diff\n")
+	guide := "docs/protect/nginx.md"
+	if _, err := os.Stat(filepath.Join(string(f), guide)); err != nil {
+		guide = "docs/protect/proxies.md" // where releases up to 0.11.0 have the site
+	}
+	_, rest, _ := strings.Cut(string(ReadFile(t, filepath.Join(string(f), guide))), "```diff\n")
 	diff, _, _ := strings.Cut(rest, "```")
 	return regexp.MustCompile(`(?m)^\+`).ReplaceAllString(diff, "")
 }
