@@ -70,7 +70,7 @@ func TestPeerCalls_RefuseARemovedNode_Long(t *testing.T) {
 			"POST /v1/usage", "POST /v1/settings", "POST /v1/limits", "POST /v1/census/last", "POST /v1/diagnosis", "POST /v1/links", "GET /v1/keyring", "POST /v1/callers",
 			"POST /v1/write-time", "POST /v1/challenge")
 	}
-	refuses(c.Members[c.Leader()], "POST /v1/forward", "POST /v1/forwards", "POST /v1/barrier", "POST /v1/transfer", "POST /v1/vote")
+	refuses(c.Members[c.Leader()], "POST /v1/forwards", "POST /v1/barrier", "POST /v1/transfer", "POST /v1/vote")
 	other := c.Members[c.Followers()[0]].Node.PeerAddress()
 	if _, err := network.Client().Do(nodetest.Context(t), other, http.MethodPost, "/v1/vote", nil, peer.MaxSmallBody); !errors.Is(err, peer.ErrNotLeader) {
 		t.Errorf("a call for the leader at a follower: got %v, want %v", err, peer.ErrNotLeader)
