@@ -176,6 +176,12 @@ func TestStop_WholeCluster_Long(t *testing.T) {
 				return nil
 			})
 			startAll(c, 3)
+			nodetest.WaitFor(t, "the shares to return from the stand-in's records", func() error {
+				if lost, back := strings.Count(c.Log(), "long_windows_lost=true"), strings.Count(c.Log(), "recovered from a stand-in's records"); back < lost {
+					return fmt.Errorf("%d of %d have returned", back, lost)
+				}
+				return nil
+			})
 			if s, err := nodetest.ClusterStatus(c.Members[c.Leader()]); err != nil || s.Voters != 5 {
 				t.Errorf("once all nodes are ready, %d vote, want 5; error: %v", s.Voters, err)
 			}

@@ -20,6 +20,8 @@ const (
 	// lossRecheck is the longest time between two checks. A jump of the clock can cost shares while the state does not change: once
 	// the clock is back, the horizon is far ahead, and no entry raises it.
 	lossRecheck = 5 * time.Second
+	// lentRecheck is the time between two calls for a stand-in's records. The state need not change when that node is back.
+	lentRecheck = time.Second
 	// longestRate is how long a roster can matter to a rate: a sliding window of 31 days, and the token bucket that fills as slowly.
 	longestRate = 2 * 31 * 24 * time.Hour
 
@@ -48,7 +50,7 @@ func (d *Departure) KeepLosses(ctx context.Context, lim *limiter.Limiter, tellLi
 	learned := map[string]int64{} // the time of each node's loss for which the members were asked
 	var askedStandIn time.Time
 	for failing := false; wait.Pause(ctx, lossPause); {
-		if s := lim.StandIns(); !s.Away() && time.Since(askedStandIn) > time.Second {
+		if s := lim.StandIns(); !s.Away() && time.Since(askedStandIn) >= lentRecheck {
 			d.recoverLent(ctx, s)
 			askedStandIn = time.Now()
 		}
@@ -63,9 +65,13 @@ func (d *Departure) KeepLosses(ctx context.Context, lim *limiter.Limiter, tellLi
 			}
 			failing = err != nil
 		}
+		recheck := lossRecheck
+		if lim.StandIns().Awaited() != 0 {
+			recheck = lentRecheck
+		}
 		select {
 		case <-changed:
-		case <-time.After(lossRecheck):
+		case <-time.After(recheck):
 		case <-ctx.Done():
 		}
 	}
