@@ -104,25 +104,29 @@ func TestRestore_WithTenAmountsOfSpace_Long(t *testing.T) {
 					outcome = "warned"
 				}
 				outcomes[outcome]++
-				if outcome == "warned" && percent < 150 { // too little for the parts and the new database together
-					harness.Eventually(t, 6*harness.ReadyWithin, "the status names the disk", func() error {
-						if status, _, _ := c.Command(t, 1, "cluster", "status"); !strings.Contains(status, "free space if it is full") {
-							return fmt.Errorf("%d%%: %s", percent, status)
-						}
-						return nil
-					})
-				}
-				disk.leave(t, 10*size)
-				harness.Eventually(t, 6*harness.ReadyWithin, "the node with the small disk agrees", func() error {
+				agrees := func() error {
 					_, _, alive := c.Command(t, nodes, "key", "show", "first")
 					if _, said, err := c.Command(t, nodes, "key", "show", marker); alive != nil || (err == nil) != (outcome == "refused") {
 						return fmt.Errorf("%d%%, %s: the first key: %v; the newest: %v, %s", percent, outcome, alive, err, said)
 					}
 					return nil
-				})
+				}
+				if outcome == "warned" { // the warning says what the node may need, so it can still have enough
+					harness.Eventually(t, 6*harness.ReadyWithin, "the node has restored, or the status names its disk", func() error {
+						status, _, _ := c.Command(t, 1, "cluster", "status")
+						if strings.Contains(status, "free space if it is full") {
+							outcomes["named"]++
+							return nil
+						}
+						return agrees()
+					})
+				}
+				disk.leave(t, 10*size)
+				harness.Eventually(t, 6*harness.ReadyWithin, "the node with the small disk agrees", agrees)
 				c.WaitReadyz(t, nodes, 3*harness.ReadyWithin) // nothing restarts a node that has crashed
 			}
-			if t.Log(size, outcomes); outcomes["restored"] < 2 || outcomes[map[int]string{1: "refused", 3: "warned"}[nodes]] < 6 {
+			if t.Log(size, outcomes); outcomes["restored"] < 2 || outcomes[map[int]string{1: "refused", 3: "warned"}[nodes]] < 6 ||
+				nodes == 3 && outcomes["named"] < 2 {
 				t.Errorf("got %v, want a restore with enough space, and clear words without it", outcomes)
 			}
 		})
