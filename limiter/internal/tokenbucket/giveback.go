@@ -12,13 +12,13 @@ func (bs *Buckets) GiveBack(
 	sh *table.Shard, v *roster.View, b *table.Bucket, rl *rule.Rule, milliunits int64, reset bool, t rule.Instant,
 ) int64 {
 	ps := bs.Governing(v, t)
-	if ps == nil || b.Tokens == nil && !reset {
+	if ps == nil || (b.Tokens == nil && !reset) {
 		return 0
 	}
 	bs.refill(b, ps, rl, t.Mono)
 	tk := b.Tokens
 	x := min(milliunits, tk.Missing)
-	if x <= 0 || !tk.Spent && !reset {
+	if x <= 0 || (!tk.Spent && !reset) {
 		return 0
 	}
 	bs.putBack(sh, b, x)
