@@ -88,8 +88,9 @@ func (n *Node) decide(t rule.Instant, e *entry, r *Request, drawn bool) (decided
 	limit := e.record.LimitFor(e.id, r.Charge.Rule.Limit)
 	// An allowance ends by the node's clock too. Otherwise a node that lags would count requests in an ended window.
 	// But after a draw, only the log's time counts. Otherwise a node whose clock is ahead could not use what it has drawn.
+	// That does not hold for a stale draw, as after a pause of the process. Its part may have left the window since.
 	nowMillis := t.Millis
-	logDecides := drawn && n.Off.Keeps(quota.LogDecides)
+	logDecides := drawn && !n.stale(t, r) && n.Off.Keeps(quota.LogDecides)
 	if logDecides {
 		nowMillis = n.timeAfterDraw(t)
 	}
@@ -249,6 +250,9 @@ func (n *Node) patience() int64 {
 	return min(max(recallCommits*n.commit.Load(), int64(n.DrawWait)), int64(MaxWait))
 }
 
+// stale reports whether the last draw for a request has taken far longer than commits usually do.
+func (n *Node) stale(t rule.Instant, r *Request) bool { return t.Mono-r.askedAt > n.patience() }
+
 // serve decides the waiting requests that can be decided. applied means that the entry's item has just been applied.
 //
 // If a request's first draw gets too little, it starts a recall, and r.answered is set. After the node's
@@ -265,7 +269,7 @@ func (n *Node) serve(t rule.Instant, e *entry, applied bool) {
 		}
 		// If the item took long, the log was stuck and other nodes could not return anything. The request's wait then begins again.
 		firstAnswer := drawn && !r.answered
-		logWasStuck := drawn && t.Mono-r.askedAt > n.patience()
+		logWasStuck := drawn && n.stale(t, r)
 		if firstAnswer || logWasStuck {
 			r.answered = true
 			r.answeredAt = t.Mono

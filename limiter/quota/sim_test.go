@@ -120,6 +120,13 @@ func TestSimulator_AdvanceOutlivesItsWindow(t *testing.T) {
 	}
 }
 
+// In this schedule, a node pauses for more than a sliding window between a draw and its verdicts.
+func TestSimulator_PauseAfterADraw(t *testing.T) {
+	if broken := play(888, nil, 0, nil); broken != "" {
+		t.Error(broken)
+	}
+}
+
 func defaultSchedules() uint64 {
 	if longtest.Enabled() {
 		return 500
