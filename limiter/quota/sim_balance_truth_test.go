@@ -80,7 +80,8 @@ func (s *shop) checkEntry() {
 	}
 	s.check(a.Granted == granted, "granted twice: %d, and not %d", a.Granted, granted)
 	s.check(a.Spent <= s.spent[credits], "overcharged: %d, and not %d", a.Spent, s.spent[credits])
-	s.check(a.Owed == 0 || s.overages, "a cost without a grant: %d is owed", a.Owed)
+	late := s.spent[credits] - s.covered[credits] // without overages, only the costs of expired holds are not covered
+	s.check(a.Owed <= late || s.overages, "a cost without a grant: %d is owed, and %d was late", a.Owed, late)
 	s.statement(nil)
 	s.checkLeases()
 }
