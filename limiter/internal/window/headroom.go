@@ -72,7 +72,7 @@ func (ws *Windows) TakeHeadroom(
 		if b.Headroom.Stale && ws.Disabled.Keeps(rule.InvalidateHeadroom) {
 			return false // the cached units may have been lent since, and would be spent twice
 		}
-		if !covers(b, v, history, c, t) || ws.Room.Overdrawn(b.Tenant) {
+		if !covers(sh, b, v, history, c, t) || ws.Room.Overdrawn(b.Tenant) {
 			return false
 		}
 		b.Headroom.Available -= c.Cost // at once, because a later charge may use the same bucket
@@ -130,10 +130,10 @@ func (ws *Windows) mergeUpdate(
 }
 
 // covers reports whether the charge c can be paid from b's headroom (its cached spare units). The cache must be large enough, and
-// must still be valid for c's rule at the time t.
-func covers(b *table.Bucket, v *roster.View, history *clock.History, c *rule.Charge, t rule.Instant) bool {
+// must still be valid for c's rule at the time t. Units expire by the shard's time, which can be later (see moment).
+func covers(sh *table.Shard, b *table.Bucket, v *roster.View, history *clock.History, c *rule.Charge, t rule.Instant) bool {
 	headroom := &b.Headroom
 	return headroom.View == v && headroom.History == history &&
-		t.Millis >= headroom.From && t.Millis < headroom.To && c.Cost <= headroom.Available &&
+		t.Millis >= headroom.From && max(t.Millis, sh.MaxMillis) < headroom.To && c.Cost <= headroom.Available &&
 		c.Rule.Limit == b.Limit && b.Is(&c.Rule) && rule.ValidCharge(c) && b.Find(headroom.Subwindow) != nil
 }

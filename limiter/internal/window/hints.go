@@ -40,6 +40,22 @@ func (ws *Windows) addHints(c *wire.Counters, b *table.Bucket) {
 	}
 }
 
+// localizeHints converts the hints of a peer's report c to this node's clock. Each stays in its subwindow, where its units count.
+// That is done once, because the estimate of the peer's clock changes with each packet, and would outdate a headroom.
+func (ws *Windows) localizeHints(g rule.Grid, peer uint16, c *wire.Counters) {
+	if c.Oldest == 0 {
+		return
+	}
+	g = g.WithTail(true) // only strict windows have hints
+	origin := hintOrigin(g, c.N)
+	ahead := min(max(ws.Peers.At(peer).Ahead.Load(), -ws.SkewMillis), ws.SkewMillis)
+	local := func(hint int64) int64 { return g.Clamp(origin+hint-ahead, g.At(origin+hint)) - origin }
+	c.Oldest = local(c.Oldest)
+	if c.Newest != 0 {
+		c.Newest = local(c.Newest)
+	}
+}
+
 // peerTail says when the units in a peer's part of a tail expire, by its last report. Times are by this node's clock.
 type peerTail struct {
 	used, net   int64 // in milliunits
@@ -48,7 +64,7 @@ type peerTail struct {
 }
 
 // peerTailOf returns the peer's part of the tail of subwindow n.
-func (ws *Windows) peerTailOf(g rule.Grid, k *table.PeerState, n int64) (p peerTail) {
+func peerTailOf(g rule.Grid, k *table.PeerState, n int64) (p peerTail) {
 	age := k.N - g.First(n)
 	if g.Tail == 0 || age < 0 || age >= int64(k.Ages) {
 		return p
@@ -62,11 +78,10 @@ func (ws *Windows) peerTailOf(g rule.Grid, k *table.PeerState, n int64) (p peerT
 		return p
 	}
 	origin := hintOrigin(g, k.N) + g.Length()
-	ahead := min(max(ws.Peers.At(k.Peer).Ahead.Load(), -ws.SkewMillis), ws.SkewMillis)
 	if k.Newest != 0 && origin+k.Newest >= g.Begin(n) {
-		p.last = min(p.last, origin+k.Newest-ahead)
+		p.last = min(p.last, origin+k.Newest)
 	}
-	p.first = min(origin+k.Oldest-ahead, p.last)
+	p.first = min(origin+k.Oldest, p.last)
 	p.firstIsSure = origin+k.Oldest >= g.Begin(n)
 	return p
 }
@@ -93,7 +108,7 @@ func (p peerTail) maybeExpired(ms int64) int64 {
 // peerUsed returns the milliunits that the peer k has used in the window that ends with subwindow n, unless they have surely expired.
 func (ws *Windows) peerUsed(b *table.Bucket, k *table.PeerState, n int64) int64 {
 	used, _, _ := k.SumWindow(b.Grid(), n)
-	if p := ws.peerTailOf(b.Grid(), k, n); p.used > 0 {
+	if p := peerTailOf(b.Grid(), k, n); p.used > 0 {
 		used -= p.surelyExpired(ws.moment(b, n))
 	}
 	return used
@@ -102,7 +117,7 @@ func (ws *Windows) peerUsed(b *table.Bucket, k *table.PeerState, n int64) int64 
 // peerRelief returns the relief that the peer k has gained in subwindow n since its report, if this node asks it now. Its own
 // admissions may have expired, and the ask brings it a release.
 func (ws *Windows) peerRelief(b *table.Bucket, k *table.PeerState, n int64) int64 {
-	p := ws.peerTailOf(b.Grid(), k, n)
+	p := peerTailOf(b.Grid(), k, n)
 	if p.net <= 0 {
 		return 0
 	}
@@ -112,7 +127,7 @@ func (ws *Windows) peerRelief(b *table.Bucket, k *table.PeerState, n int64) int6
 // maybeExpired returns the milliunits that usedInWindow counts only because the peers' reports are too old to tell.
 func (ws *Windows) maybeExpired(b *table.Bucket, n int64) (sum int64) {
 	for i := range b.Peers {
-		if p := ws.peerTailOf(b.Grid(), &b.Peers[i], n); p.used > 0 {
+		if p := peerTailOf(b.Grid(), &b.Peers[i], n); p.used > 0 {
 			sum += p.maybeExpired(ws.moment(b, n))
 		}
 	}
@@ -124,7 +139,7 @@ func (ws *Windows) maybeExpired(b *table.Bucket, n int64) (sum int64) {
 func (ws *Windows) peersExpired(v *roster.View, b *table.Bucket, n, ms int64) (sum, next int64) {
 	next = b.Grid().End(n)
 	for i := range b.Peers {
-		p := ws.peerTailOf(b.Grid(), &b.Peers[i], n)
+		p := peerTailOf(b.Grid(), &b.Peers[i], n)
 		if p.used == 0 || slices.Contains(v.Leavers, b.Peers[i].Peer) {
 			continue
 		}

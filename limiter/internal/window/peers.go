@@ -102,6 +102,7 @@ func (ws *Windows) mergeReport(g rule.Grid, k *table.PeerState, h wire.Header, m
 	}
 	k.Inc, k.Seq = h.Inc, h.Seq
 	k.Counters = *m
+	ws.localizeHints(g, k.Peer, &k.Counters)
 }
 
 // ownCounts fills c, which must be zero, with this node's counts for the subwindows up to n: the units used, and the net (used +
