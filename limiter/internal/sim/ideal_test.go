@@ -167,14 +167,19 @@ func idealSchedule(seed uint64, off rule.Safeguards) string {
 	return fmt.Sprintf("%s; client %d on %d nodes", c.Failure, seed, len(c.Nodes))
 }
 
-// aheadClient is a seed of idealSchedule in which a peer denies a loan in advance, just before a request needs its units.
-const aheadClient = 285
+// These are seeds of idealSchedule.
+const (
+	aheadClient     = 285 // a peer denies a loan in advance, just before a request needs its units
+	returningClient = 112 // a request is refused while unused loans are on their way back
+)
 
 // Windows decide as one central counter would, and report its remaining units and its time for a retry.
 func TestLedger_WindowsLikeIdeal(t *testing.T) {
 	t.Parallel()
-	if failure := idealSchedule(aheadClient, 0); failure != "" {
-		t.Error(failure)
+	for _, seed := range []uint64{aheadClient, returningClient} {
+		if failure := idealSchedule(seed, 0); failure != "" {
+			t.Error(failure)
+		}
 	}
 	for seed := range uint64(*SimSchedules / (10 + 40*Btoi(RaceEnabled))) {
 		if failure := idealSchedule(seed+*SimFirst, 0); failure != "" {

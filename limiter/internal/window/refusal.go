@@ -22,15 +22,15 @@ func (ws *Windows) refusal(
 	n := g.At(t.Millis)
 	s := ws.evaluate(sh, v, b, n, limit, t)
 	f, lost := ws.forecast(sh, v, b, &s, n, limit)
-	cost := c.Cost * rule.Unit
+	cost, begin := c.Cost*rule.Unit, g.Begin(g.First(n))
+	settled := v.Governing(g.Begin(n)) == v.Governing(begin)
 	why = rule.ReasonUsedUp
 	if left >= c.Cost {
-		why = v.Reach(ws.Peers, b.Span, b.Alg, g.Begin(g.First(n)), g.Begin(n), t.Mono)
+		why = v.Reach(ws.Peers, b.Span, b.Alg, begin, g.Begin(n), t.Mono)
 		if why == rule.ReasonWait { // all holders answer
 			lost = lost || ws.blameLostLoan(sh, v, b, c, n)
 		} else {
 			// After a roster change, the forecast lacks the units that the previous holders can still grant.
-			settled := v.Governing(g.Begin(n)) == v.Governing(g.Begin(g.First(n)))
 			lost = lost && settled
 		}
 		if lost && f[0] < cost {
@@ -43,6 +43,10 @@ func (ws *Windows) refusal(
 	}
 	at = f.When(g, n, cost, t.Millis)
 	if left < c.Cost {
+		// The forecast lacks the loans that are on their way back. So if no share can be missing, only the usage counts.
+		if settled && !lost && !b.Overflow && !v.EndedSince(begin) {
+			at = t.Millis
+		}
 		at = ws.retryMillis(sh, v, b, n, limit, cost, at)
 	}
 	return why, max(at, t.Millis+1)
