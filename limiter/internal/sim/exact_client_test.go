@@ -112,6 +112,8 @@ type exactClient struct {
 	sent   int
 	score  score
 	refuse []string // describes the grave refusals
+	// sliding counts the Remaining of a second limit with a sliding window, beside a fixed one. Only the latter must be exact.
+	sliding score
 	// busyUntil is the time before which the nodes keep gossiping every 50 ms.
 	busyUntil int64
 }
@@ -309,8 +311,13 @@ func (c *exactClient) send() *simRequest {
 			most += int64(len(c.Nodes))
 			least = e.left(c.Now-graveMillis) - e.margin()
 		}
-		high = high || r.Verdicts[i].Remaining > most/rule.Unit
-		low = low || r.Verdicts[i].Remaining < least/rule.Unit
+		tooHigh, tooLow := r.Verdicts[i].Remaining > most/rule.Unit, r.Verdicts[i].Remaining < least/rule.Unit
+		if e.rl.Algorithm == rule.SlidingWindow && c.exact[0].rl.Algorithm == rule.FixedWindow {
+			c.sliding[highRemaining].count(tooHigh)
+			c.sliding[lowRemaining].count(tooLow)
+			continue
+		}
+		high, low = high || tooHigh, low || tooLow
 	}
 	c.score[highRemaining].count(high)
 	c.score[lowRemaining].count(low)

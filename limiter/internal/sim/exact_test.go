@@ -43,18 +43,25 @@ func compare(t *testing.T, count int, alg rule.Algorithm, without rule.Heuristic
 // A healthy cluster gives its clients the verdicts of one exact counter.
 func TestExact_LikeOneCounter(t *testing.T) {
 	t.Parallel()
-	for name, alg := range map[string]rule.Algorithm{"fixed": rule.FixedWindow, "sliding": rule.SlidingWindow, "tokens": rule.TokenBucket} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			sum := compare(t, *SimSchedules/(5+95*Btoi(RaceEnabled)), alg, 0, func(seed uint64, c *exactClient) {
+	var besideFixed score // sliding windows as the second limit of a client with a fixed one
+	for _, tc := range []struct {
+		name       string
+		alg        rule.Algorithm
+		tolerances [differences]int
+	}{{"fixed", rule.FixedWindow, windowTolerances}, {"sliding", rule.SlidingWindow, slidingTolerances}, {"tokens", rule.TokenBucket, tokenTolerances}} {
+		t.Run(tc.name, func(t *testing.T) {
+			sum := compare(t, *SimSchedules/(5+95*Btoi(RaceEnabled)), tc.alg, 0, func(seed uint64, c *exactClient) {
+				besideFixed.add(&c.sliding)
 				if c.score[wrongRefusal].bad > 0 {
 					t.Logf("client %d (%v): %v refused %q", seed, c, c.score[wrongRefusal], c.refuse)
 				}
 			})
-			tolerances := map[string][differences]int{"fixed": windowTolerances, "sliding": slidingTolerances, "tokens": tokenTolerances}[name]
+			if tc.alg == rule.SlidingWindow {
+				sum.add(&besideFixed)
+			}
 			for d, got := range sum {
 				t.Logf("%s: %v", differenceNames[d], got)
-				if most := (tolerances[d]*got.of + 5000) / 10_000; got.bad > most {
+				if most := (tc.tolerances[d]*got.of + 5000) / 10_000; got.bad > most {
 					t.Errorf("%s: %v, want at most %d", differenceNames[d], got, most)
 				}
 			}
