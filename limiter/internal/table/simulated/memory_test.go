@@ -200,8 +200,8 @@ func (f *ledgerFixture) inTokens(tb testing.TB) {
 	}
 }
 
-// A million live token buckets take no more than windows may: spent from twice, so that what has accrued since is in
-// fractions of a unit.
+// A million live token buckets take at most 100 bytes each. They are spent from twice, so that they hold fractions of a unit.
+// The lists of claims do not grow with the buckets, and have a bound of their own.
 func TestMemory_PerTokenBucket_Long(t *testing.T) { // not parallel: it measures the heap
 	longtest.Skip(t)
 	if sim.RaceEnabled {
@@ -212,6 +212,7 @@ func TestMemory_PerTokenBucket_Long(t *testing.T) { // not parallel: it measures
 	f := newLedgerFixture(t, buckets, 2)
 	f.tenant = 7
 	f.inTokens(t)
+	f.l.Disabled = rule.ClaimSpill
 	check := func(what string) {
 		t.Helper()
 		heap, mapped := f.footprint(t, before, buckets)
@@ -226,9 +227,18 @@ func TestMemory_PerTokenBucket_Long(t *testing.T) { // not parallel: it measures
 	check("own content")
 	f.hear(buckets)
 	check("and those of two peers")
+
+	unclaimed := heapBytes()
+	f.l.Disabled = 0
+	f.spend(t, buckets/10)
+	f.rest()
+	if claims := int64(heapBytes() - unclaimed); claims < 1<<20 || claims > 6<<20 {
+		t.Errorf("the full lists of claims take %d bytes, want 1 to 6 MiB", claims)
+	}
+	runtime.KeepAlive(f)
 }
 
-// A million live buckets take less than 100 bytes each, the file and what two peers said of them included.
+// A million live buckets take at most 108 bytes each, the file and what two peers said of them included.
 func TestMemory_PerBucket_Long(t *testing.T) { // not parallel: it measures the heap
 	longtest.Skip(t)
 	if sim.RaceEnabled {
