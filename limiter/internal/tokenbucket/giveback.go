@@ -6,8 +6,8 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// GiveBack adds up to this many milliunits to b, as far as this node's share lacks them, and returns how many it has added. A share that
-// has never been spent from gets them only by a reset. It may have started empty, because nobody knows what was spent before.
+// GiveBack adds the given milliunits to b, or fewer if this node's share is then full. It returns how many it has added.
+// Only a reset fills a share that has never been spent from. Such a share may have started empty, because its past is unknown.
 func (bs *Buckets) GiveBack(
 	sh *table.Shard, v *roster.View, b *table.Bucket, rl *rule.Rule, milliunits int64, reset bool, t rule.Instant,
 ) int64 {
