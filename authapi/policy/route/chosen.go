@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/valyala/fasthttp"
 	"golang.org/x/net/http/httpguts"
@@ -54,10 +55,11 @@ func (c Choice) IsParameter() bool {
 // InBody reports whether c names a value in the body.
 func (c Choice) InBody() bool { return strings.HasPrefix(string(c), ChoiceJSON+":") }
 
+// These take megabytes to compile, so a program that checks no such name leaves them alone.
 var (
-	queryName = regexp.MustCompile(`^[^\s\pC&=;#%+]{1,128}$`)
+	queryName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[^\s\pC&=;#%+]{1,128}$`) })
 	// A name in a path may not look like an index or a pattern of JSONPath, which would silently match nothing.
-	jsonPath = regexp.MustCompile(`^` + jsonName + `(\.` + jsonName + `){0,15}$`)
+	jsonPath = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^` + jsonName + `(\.` + jsonName + `){0,15}$`) })
 )
 
 const jsonName = `\$?[^\s\pC\d.$*=\[\]][^\s\pC.*=\[\]]{0,63}`
@@ -73,9 +75,9 @@ func (c Choice) Check() error {
 		return fmt.Errorf(`want "host" instead of %q, so that all spellings of a host count together`, c)
 	case kind == ChoicePath && !parameterSegment.MatchString("{"+name+"}"):
 		return fmt.Errorf(`want the name of a segment after the colon, as in "path:tenant" for the path "/t/{tenant}", not %.80q`, c)
-	case kind == ChoiceQuery && !queryName.MatchString(name):
+	case kind == ChoiceQuery && !queryName().MatchString(name):
 		return fmt.Errorf(`want a parameter's name after the colon, as in "query:q", not %.80q`, c)
-	case kind == ChoiceJSON && !jsonPath.MatchString(name):
+	case kind == ChoiceJSON && !jsonPath().MatchString(name):
 		return fmt.Errorf(`want names with dots between them after the colon, as in "json:params.name", not %.80q: a path leads through objects only`, c)
 	}
 	return nil
