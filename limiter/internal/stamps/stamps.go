@@ -19,6 +19,8 @@ const (
 	perLimit = 1024
 	// maxBytes is the size above which a log gets only one more stamp for each subwindow. A larger bucket could not be packed.
 	maxBytes = 3200
+	// maxScanned is how many bytes of stamps Unpack reads to find the last one's time. A longer packed log states that time.
+	maxScanned = 48
 	// maxEncoded is the greatest size of one encoded stamp.
 	maxEncoded = 2 * binary.MaxVarintLen64
 )
@@ -28,8 +30,8 @@ type Stamp struct{ Millis, Units int64 }
 
 // Log holds stamps in the order of their times. The zero value is empty.
 type Log struct {
-	// older holds all stamps before newest. Each is encoded as: the milliseconds since the previous stamp, or since 0, <<1 | 1 if it
-	// has more than one unit · those units.
+	// older holds all stamps before newest. Each is encoded as: the milliseconds since the previous stamp, or since 0, <<1 | 1 unless it
+	// has one unit · its units, in that case.
 	older []byte
 	// olderMillis is the time of the last stamp in older, or 0.
 	olderMillis int64
@@ -198,41 +200,50 @@ func (l *Log) replace(from, to Cursor, s Stamp) {
 }
 
 func appendStamp(p []byte, s Stamp, previousMillis int64) []byte {
-	p = binary.AppendUvarint(p, uint64(s.Millis-previousMillis)<<1|uint64(rule.Bit(s.Units > 1)))
-	if s.Units > 1 {
+	p = binary.AppendUvarint(p, uint64(s.Millis-previousMillis)<<1|uint64(rule.Bit(s.Units != 1)))
+	if s.Units != 1 {
 		p = binary.AppendUvarint(p, uint64(s.Units))
 	}
 	return p
 }
 
-// AppendPacked appends the length of the stamps in bytes, and then the stamps. The first one counts from origin, which must not be
-// later. l must not be empty.
-func (l *Log) AppendPacked(p []byte, origin int64) []byte {
+// AppendPacked appends l, which must not be empty. Its stamps must lie between begin and end:
+//
+//	length in bytes · the newest stamp, counted back from end · the first older stamp, counted from begin ·
+//	if the other older stamps take more than maxScanned bytes: the time from the first older stamp to the last · those stamps
+func (l *Log) AppendPacked(p []byte, begin, end int64) []byte {
+	var buf [3 * maxEncoded]byte
 	var c Cursor
-	var firstBuf, lastBuf [maxEncoded]byte
-	first, last := appendStamp(firstBuf[:0], l.Next(&c), origin), lastBuf[:0]
-	middle := l.older[min(c.at, len(l.older)):]
-	if len(l.older) > 0 && l.newest.Units > 0 {
-		last = appendStamp(last, l.newest, l.olderMillis)
+	head := appendStamp(buf[:0], Stamp{end, l.newest.Units}, l.Latest())
+	if len(l.older) > 0 {
+		head = appendStamp(head, l.Next(&c), begin)
 	}
-	p = binary.AppendUvarint(p, uint64(len(first)+len(middle)+len(last)))
-	return append(append(append(p, first...), middle...), last...)
+	others := l.older[c.at:]
+	if len(others) > maxScanned {
+		head = binary.AppendUvarint(head, uint64(l.olderMillis-c.millis))
+	}
+	p = binary.AppendUvarint(p, uint64(len(head)+len(others)))
+	return append(append(p, head...), others...)
 }
 
 // Unpack reads the stamps that AppendPacked wrote after their length. l must be empty. Unpack checks nothing, so p must not come from
 // a file or a packet.
-func (l *Log) Unpack(p []byte, origin int64) {
-	packed, c := Log{older: p}, Cursor{millis: origin}
+func (l *Log) Unpack(p []byte, begin, end int64) {
+	packed, c := Log{older: p}, Cursor{}
 	l.newest = packed.Next(&c)
+	l.newest.Millis = end - l.newest.Millis
 	if c.at == len(p) {
 		return
 	}
-	l.closeNewest()
-	second, last := c, c
-	for c.at < len(p) {
-		last = c
-		l.newest = packed.Next(&c)
+	c.millis = begin
+	l.older = appendStamp(l.older, packed.Next(&c), 0)
+	others := p[c.at:]
+	if len(others) > maxScanned {
+		span, n := binary.Uvarint(others)
+		others, c = others[n:], Cursor{len(p), c.millis + int64(span)}
 	}
-	l.older = append(l.older, p[second.at:last.at]...)
-	l.olderMillis = last.millis
+	for c.at < len(p) {
+		packed.Next(&c)
+	}
+	l.older, l.olderMillis = append(l.older, others...), c.millis
 }

@@ -22,9 +22,9 @@ func all(l *Log) (list []Stamp) {
 
 func repacked(l *Log) (again Log) {
 	if !l.Empty() {
-		p := l.AppendPacked(nil, 0)
+		p := l.AppendPacked(nil, 0, 2*start)
 		length, n := binary.Uvarint(p)
-		again.Unpack(p[n:][:length], 0)
+		again.Unpack(p[n:][:length], 0, 2*start)
 	}
 	return again
 }
@@ -96,7 +96,7 @@ func TestLog_StaysSmall(t *testing.T) {
 	for ms := int64(start); ms < start+minute.Length(); ms++ {
 		l.Add(minute, minute.At(ms), Stamp{ms, 1}, 1)
 	}
-	if size, most := len(l.AppendPacked(nil, start)), maxBytes+rule.MaxReach*6; size > most {
+	if size, most := len(l.AppendPacked(nil, start, start+minute.Length())), maxBytes+rule.MaxReach*6; size > most {
 		t.Errorf("%d bytes, want at most %d", size, most)
 	}
 	l.Merge(minute, start+minute.Length())

@@ -158,7 +158,7 @@ func (r *RecordFile) AppendPacked(p []byte, b *Bucket) []byte {
 	}
 	if !b.Stamps.Empty() {
 		p[first] |= packedStamps
-		p = b.Stamps.AppendPacked(p, b.Grid().Begin(b.Subwindows[0].N))
+		p = b.Stamps.AppendPacked(p, b.Grid().Begin(b.Subwindows[0].N), b.Grid().End(n))
 	}
 	for i := range b.Peers {
 		k := &b.Peers[i]
@@ -377,7 +377,7 @@ func (r *RecordFile) unpack(p []byte, b *Bucket, withPeers bool) {
 		n = w.N
 	}
 	if p[0]&packedStamps != 0 {
-		b.Stamps.Unpack(u.stamps(), b.Grid().Begin(b.Subwindows[0].N))
+		b.Stamps.Unpack(u.stamps(), b.Grid().Begin(b.Subwindows[0].N), b.Grid().End(n))
 	}
 	if !withPeers {
 		return
