@@ -114,16 +114,15 @@ func (ws *Windows) TakeHeadroom(
 func (ws *Windows) mergeUpdate(
 	b *table.Bucket, headroom table.Headroom, peer uint16, h wire.Header, m *wire.Counters, t rule.Instant,
 ) {
-	if headroom.Stale || headroom.Remaining == 0 || slices.Contains(headroom.View.Leavers, peer) {
+	ended := ws.Shards[rule.ShardOf(&b.ID)].MaxMillis >= headroom.To
+	if ended || headroom.Stale || headroom.Remaining == 0 || slices.Contains(headroom.View.Leavers, peer) {
 		ws.mergePeer(b, peer, h, m, t)
 		return
 	}
 	before := ws.peerUsed(b, EnsurePeer(b, peer), headroom.Subwindow)
 	after := ws.peerUsed(b, ws.mergePeer(b, peer, h, m, t), headroom.Subwindow)
-	if ws.moment(b, headroom.Subwindow) >= headroom.To {
-		return // units have expired that headroom.Remaining still counts
-	}
-	headroom.To = min(headroom.To, ws.whenExpired(headroom.View, b, headroom.Subwindow, rule.Unit))
+	_, nextExpiry := ws.peersExpired(headroom.View, b, headroom.Subwindow, ws.moment(b, headroom.Subwindow))
+	headroom.To = min(headroom.To, nextExpiry)
 	headroom.Remaining = max(headroom.Remaining-(after-before)/rule.Unit, 0)
 	headroom.Available = min(headroom.Available, headroom.Remaining)
 	b.Headroom = headroom

@@ -5,6 +5,7 @@ import (
 
 	"sluice/limiter/internal/roster"
 	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/stamps"
 	"sluice/limiter/internal/table"
 	"sluice/limiter/internal/wire"
 )
@@ -160,7 +161,10 @@ func (ws *Windows) whenExpired(v *roster.View, b *table.Bucket, n, amount int64)
 		return g.End(n)
 	}
 	at := ws.moment(b, n)
-	own, cursor := b.Stamps.From(at - g.Length() + 1)
+	own, cursor := stamps.Stamp{Millis: g.End(n)}, stamps.Cursor{}
+	if hasOld(b, n) {
+		own, cursor = b.Stamps.From(at - g.Length() + 1)
+	}
 	peers, peersNext := ws.peersExpired(v, b, n, at)
 	for amount += peers; amount > peers && at < g.End(n); {
 		at = min(own.Millis+g.Length(), peersNext)

@@ -69,9 +69,15 @@ type tail struct {
 	surplus          int64 // the further relief, which only the lenders can use
 }
 
+// hasOld reports whether b may have stamps that are a window old in subwindow n. Most buckets have none, and reading their stamps
+// would cost a cache miss.
+func hasOld(b *table.Bucket, n int64) bool {
+	return b.Alg == rule.SlidingWindow && len(b.Subwindows) > 0 && b.Subwindows[0].N <= n-rule.SlidingSubwindows
+}
+
 // tailOf returns the tail of the window that ends with subwindow n.
 func (ws *Windows) tailOf(b *table.Bucket, n int64) tail {
-	if g := b.Grid(); g.Tail == 0 || len(b.Subwindows) == 0 || b.Subwindows[0].N > g.First(n) {
+	if !b.Strict || !hasOld(b, n) {
 		return tail{}
 	}
 	return tailAt(b, n, ws.moment(b, n))

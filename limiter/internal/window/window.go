@@ -56,7 +56,9 @@ func (ws *Windows) Try(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule
 		return rule.Undecided
 	}
 	SetLimit(b, c.Rule.Limit)
-	b.Stamps.Merge(g, t.Millis-g.Length())
+	if hasOld(b, n) {
+		b.Stamps.Merge(g, t.Millis-g.Length())
+	}
 	s := ws.evaluate(sh, v, b, n, c.Rule.Limit, t)
 	if s.undecided {
 		return rule.Undecided
