@@ -88,11 +88,6 @@ type Config struct {
 	TLS *tls.Config
 }
 
-// DefaultScopeResources returns the resources that scopes may name unless the configuration says otherwise.
-func DefaultScopeResources() []string {
-	return policy.DefaultResources()
-}
-
 // withDefaults fills in the defaults and checks the dependencies and limits.
 func (c Config) withDefaults() (Config, error) {
 	var problems []error

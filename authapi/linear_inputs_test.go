@@ -13,6 +13,7 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
 )
 
@@ -97,7 +98,7 @@ func startReaders(t *testing.T, maxHeader int) []reader {
 		tenants.Routes = []string{"pages"}
 		tokens := apitest.PolicyBy("tokens", apitest.Rule(1e9), policy.ByKey)
 		tokens.Routes = []string{"chat"}
-		tokens.Cost = authapi.CostSource{Header: "X-Cost", Fields: []string{"usage.total_tokens"}, Default: 1}
+		tokens.Cost = price.Source{Header: "X-Cost", Fields: []string{"usage.total_tokens"}, Default: 1}
 		c.Limit.Policies = []policy.Policy{tenants, tokens, apitest.PolicyBy("envoy", apitest.Rule(1e9), policy.ByDescriptor)}
 		c.Limit.Descriptors = []policy.DescriptorRule{
 			{Domain: "edge", Policy: "envoy", Entries: []policy.DescriptorEntry{{Key: "path", Value: "*aab*a"}}},

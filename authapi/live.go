@@ -104,7 +104,7 @@ func buildLive(cfg LiveConfig, last *policy.Settings) (*policy.Settings, oauth.R
 // fill sets the defaults of empty fields and checks the limits.
 func (c *LiveConfig) fill() error {
 	if len(c.ScopeResources) == 0 {
-		c.ScopeResources = DefaultScopeResources()
+		c.ScopeResources = policy.DefaultResources()
 	}
 	return policy.FillLimits(&c.Limit)
 }

@@ -261,7 +261,7 @@ func TestSelfService_UnlistedScopesAreNotGiven(t *testing.T) {
 	apitest.WantFields(t, kept, apitest.Object{"effective_scopes": []any{"notes:read"}, "effective_owner": p.Org})
 	wantText(t, s.Send("PATCH", apitest.PathOf(old), p.Token, apitest.Object{"scopes": []string{"admin:*"}}).Body, "invalid_input", `can grant only notes:read"`)
 	update := organization.UpdateKeyRequest{Scopes: []byte(`["admin:*"]`)}
-	if _, err := s.Server.Operator.UpdateKey(t.Context(), operator.Operator{}, old["id"].(string), update, ""); err == nil {
+	if _, err := s.Server.Operator.UpdateKeyIf(t.Context(), operator.Operator{}, old["id"].(string), "", update, ""); err == nil {
 		t.Error("an operator could add an unlisted scope")
 	}
 	s.Want(s.Form("/oauth2/token", apitest.SecretOf(old), apitest.ClientGrant+"&scope=admin:write"), 400, "")

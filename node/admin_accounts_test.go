@@ -38,7 +38,7 @@ func TestAdminAccounts(t *testing.T) {
 	if u.ID != p.ID || len(u.Organizations) != 1 || u.Organizations[0].ID != p.Org || u.DisabledAt != nil {
 		t.Errorf("user: %+v", u)
 	}
-	nodetest.Exchange(t, "POST", nodetest.AdminURL(first)+"/users/anna@example.com/disable", "", adminapi.UserStateRequest{Note: "why"}, &u, 200)
+	nodetest.Exchange(t, "POST", nodetest.AdminURL(first)+"/users/anna@example.com/disable", "", adminapi.NoteRequest{Note: "why"}, &u, 200)
 	if u.DisabledAt == nil {
 		t.Errorf("disabled: %+v", u)
 	}

@@ -11,7 +11,6 @@ import (
 
 	"sluice/authapi/operator/explain"
 	"sluice/limiter/base/longtest"
-	"sluice/node"
 	"sluice/node/admin/history"
 	"sluice/node/adminapi"
 	"sluice/node/base/tomlfile"
@@ -66,7 +65,7 @@ func TestConsole_OperatorsSessions_Long(t *testing.T) {
 	a, b := c.Members[0], c.Members[1]
 	const signIn, status, ask, question = "POST /console/session", "GET /v1/cluster", "POST /v1/why", `{"subject":"192.0.2.1"}`
 	newLink := func(headers ...string) string {
-		var link node.ConsoleLink
+		var link adminapi.ConsoleLink
 		json.Unmarshal([]byte((&consolePage{t: t}).want(200, a, "POST /v1/console/links", "{}", append(headers, "Origin", "", "X-Session-Mode", "")...)), &link)
 		return fmt.Sprintf(`{"link":%q}`, strings.TrimPrefix(link.Path, "/console/#link="))
 	}

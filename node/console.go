@@ -7,15 +7,8 @@ import (
 	"strings"
 
 	"sluice/authapi/web/console"
-	"sluice/node/adminapi"
 	"sluice/node/config"
 )
-
-// ConsoleConfig says where users get the console.
-type ConsoleConfig = config.ConsoleConfig
-
-// ConsoleLink is the answer of POST /v1/console/links.
-type ConsoleLink = adminapi.ConsoleLink
 
 // WithEchoUpstream names the URL of an upstream that never serves a page. Its routes do not keep the console off the public
 // listener. It is for `sluice dev`.

@@ -185,7 +185,3 @@ func (n *Node) ReloadSecretsKeys(next config.Config) error {
 	_, err := n.rotation.Reload(next)
 	return err
 }
-
-// ReloadOAuth applies the providers and redirect targets of next, which must be valid. It reads their secret files again.
-// Redirect targets from the live settings stay in force. Sign-ins in progress continue. On an error nothing changes.
-func (n *Node) ReloadOAuth(next config.Config) error { return n.settings.ReloadOAuth(next) }

@@ -15,8 +15,8 @@ import (
 // StandingAccess lists the identities and API keys that work regardless of the password. A thief of a session may have added
 // them, so a password change reports them.
 type StandingAccess struct {
-	Identities []StandingIdentity `json:"identities"` // that sign in to the account, by provider
-	APIKeys    []StandingKey      `json:"api_keys"`   // that the user or such a key made or last rotated, by organization and age
+	Identities []IdentityBody `json:"identities"` // that sign in to the account, by provider
+	APIKeys    []StandingKey  `json:"api_keys"`   // that the user or such a key made or last rotated, by organization and age
 	// Members are the other members of the organizations that the user owns. Only a reset of an unverified account lists them.
 	// APIKeys then also has every working key of those organizations.
 	Members []StandingMember `json:"members"`
@@ -26,9 +26,6 @@ type StandingAccess struct {
 	// Unfinished is true if keys were to be revoked, and some of them may still work.
 	Unfinished bool `json:"-"`
 }
-
-// StandingIdentity is an identity at a provider.
-type StandingIdentity = IdentityBody
 
 // StandingKey is an API key.
 type StandingKey struct {
@@ -154,7 +151,7 @@ func (s *Service) passwordCommand(p *PasswordChange) (state.Command, error) {
 // maxRead keys at most. For a new person, it adds the members and the working keys of the user's own organizations.
 func (s *Service) standingAccess(p *PasswordChange, maxRead int) (StandingAccess, error) {
 	userID, roles := p.User.ID, p.roles
-	a := StandingAccess{Identities: []StandingIdentity{}, APIKeys: []StandingKey{}, Members: []StandingMember{}}
+	a := StandingAccess{Identities: []IdentityBody{}, APIKeys: []StandingKey{}, Members: []StandingMember{}}
 	identities, err := s.cfg.State.IdentitiesOf(userID)
 	if err != nil {
 		return a, err

@@ -179,7 +179,7 @@ func TestFactor_ANewPasswordRestartsTheGuesses(t *testing.T) {
 			return object{"password": resetCode(e, p), "new_password": nextPassword}
 		},
 		"operator": func(e *apitest.API, p apitest.Person, _ device) object {
-			made, err := e.Server.Operator.SetOneTimePassword(e.T.Context(), apitest.Operator, p.Name)
+			made, err := e.Server.Operator.ResetPassword(e.T.Context(), apitest.Operator, p.Name, account.Cleanup{})
 			if err != nil {
 				e.T.Fatal(err)
 			}
@@ -345,7 +345,7 @@ func TestNoPasswords(t *testing.T) {
 	x.Want(x.Send("DELETE", "/api/v1/auth/identities/google", token, nil), 409, "last_sign_in")
 	created, create := x.Server.Operator.CreateUser(t.Context(), operator.Operator{}, "bob", "bob@example.com", false)
 	_, reset := x.Server.Operator.IssueResetCode(t.Context(), operator.Operator{}, "ada")
-	replaced, set := x.Server.Operator.SetOneTimePassword(t.Context(), operator.Operator{}, "bob")
+	replaced, set := x.Server.Operator.ResetPassword(t.Context(), operator.Operator{}, "bob", account.Cleanup{})
 	if create != nil || set != nil || reset == nil {
 		t.Errorf("create: %v, set a password: %v, reset code: %v; want only the reset code to be refused", create, set, reset)
 	}

@@ -14,6 +14,7 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/credential"
 	"sluice/authapi/operator"
+	"sluice/authapi/policy"
 	"sluice/raftfsm/state"
 )
 
@@ -79,7 +80,7 @@ func TestIntrospect_ScopeOfRoles(t *testing.T) {
 		e.Join(q, p.Org, role)
 		e.Join(q, q.Org, role) // verify goes by the role in the token's organization
 		scope, _ := e.Introspect(caller, q.Token).Object(t)["scope"].(string)
-		for _, resource := range authapi.DefaultScopeResources() {
+		for _, resource := range policy.DefaultResources() {
 			for _, action := range []string{"read", "write", "manage"} {
 				need := resource + ":" + action
 				want := e.Do("GET", "/api/v1/auth/verify?scope="+need, "", "Authorization", "Bearer "+q.Token).Status == 200

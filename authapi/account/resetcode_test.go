@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/authapi/account"
 	"sluice/authapi/apitest"
 	"sluice/authapi/operator"
 	"sluice/raftfsm/state"
@@ -108,7 +109,7 @@ func TestSignInGuard_RestartsWithANewPassword(t *testing.T) {
 	e.Want(useCode(e, p.Name, resetCode(e, p), apitest.GoodPassword), 200, "")
 	e.Login(p)
 	lockOut()
-	made, err := e.Server.Operator.SetOneTimePassword(t.Context(), operator.Operator{}, p.Name)
+	made, err := e.Server.Operator.ResetPassword(t.Context(), operator.Operator{}, p.Name, account.Cleanup{})
 	if err != nil {
 		t.Fatal(err)
 	}

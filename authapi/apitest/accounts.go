@@ -131,7 +131,7 @@ func SignedIn(tb testing.TB, srv *authapi.Server, cluster *authtest.Cluster) str
 	cluster.PutOrganization(state.Organization{ID: "org_ann", Personal: true, CreatedAt: 1})
 	cluster.PutMembership(state.Membership{OrganizationID: "org_ann", UserID: "usr_1", Role: state.RoleOwner})
 	cluster.PutSession(state.Session{ID: "ses_1", UserID: "usr_1", CreatedAt: 1, ExpiresAt: Epoch.AddDate(50, 0, 0).UnixMilli()})
-	token, _, err := srv.Credentials.Tokens().Issue("usr_1", "ses_1", "org_ann", cluster.Clock.Now())
+	token, _, err := srv.Credentials.Tokens().IssueFor(credential.Holder{UserID: "usr_1", SessionID: "ses_1", OrganizationID: "org_ann", Deadline: credential.Never}, cluster.Clock.Now())
 	if err != nil {
 		tb.Fatalf("issue token: %v", err)
 	}

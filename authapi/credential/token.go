@@ -139,12 +139,6 @@ func newTokens(cfg Config) *Tokens {
 	}
 }
 
-// Issue returns a new access token. expiresAt is in Unix milliseconds, rounded down to a second. The error is
-// state.ErrUnavailable if the cluster has no signing key yet.
-func (t *Tokens) Issue(userID, sessionID, organizationID string, now time.Time) (token string, expiresAt int64, err error) {
-	return t.IssueFor(Holder{UserID: userID, SessionID: sessionID, OrganizationID: organizationID, Deadline: Never}, now)
-}
-
 // Holder is whom an access token is for. Other services check only the token's claims, so it has what they must not miss.
 type Holder struct {
 	UserID, SessionID, OrganizationID string
@@ -155,7 +149,8 @@ type Holder struct {
 	Disabled   bool   // the organization is disabled; the token gets DisabledAudience, and neither org nor role
 }
 
-// IssueFor is Issue with all that a token can say.
+// IssueFor returns a new access token. expiresAt is in Unix milliseconds, rounded down to a second. The error is
+// state.ErrUnavailable if the cluster has no signing key yet.
 func (t *Tokens) IssueFor(h Holder, now time.Time) (token string, expiresAt int64, err error) {
 	ring, err := t.current()
 	if err != nil {

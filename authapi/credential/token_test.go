@@ -123,7 +123,7 @@ func newTokenBench(t testing.TB) *tokenBench {
 
 func issue(t testing.TB, b *tokenBench) string {
 	t.Helper()
-	token, _, err := b.tokens.Issue(testUser, testSession, "org_1", start)
+	token, _, err := b.tokens.IssueFor(Holder{UserID: testUser, SessionID: testSession, OrganizationID: "org_1", Deadline: Never}, start)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -78,9 +78,6 @@ func (e *Edge) consoleAbsent(a arrival) string {
 	return ""
 }
 
-// Calls reports whether the console makes the call, so that sessions are kept in its cookies.
-func (c Console) Calls() bool { return c.to.kind == KindConsole }
-
 // claimsConsole reports whether a request says that the console made it.
 func claimsConsole(h *header.Request) bool {
 	return string(h.Get(header.XSessionMode)) == console.Mode

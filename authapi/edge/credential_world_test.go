@@ -120,7 +120,7 @@ func (w *world) signingIn(user string) state.CreateSession {
 }
 
 func (w *world) token(s state.Session, org string) string {
-	token, _, err := w.store.Tokens().Issue(s.UserID, s.ID, org, w.Clock.Now())
+	token, _, err := w.store.Tokens().IssueFor(credential.Holder{UserID: s.UserID, SessionID: s.ID, OrganizationID: org, Deadline: credential.Never}, w.Clock.Now())
 	return must(token, err)
 }
 

@@ -36,7 +36,7 @@ func (c *Call) gatherCaller(cred *credential.Entry, cost int64) {
 // mobile carrier is one address.
 func (c *Call) gatherNewSession(cost int64) {
 	if c.to.route.Layer == LayerSignIn {
-		c.decide().GatherSignIn(true, cost)
+		c.decide().GatherSignIn(cost)
 	} else {
 		c.decide().GatherRegistration(cost)
 	}

@@ -234,11 +234,11 @@ func TestRecord_OfChecks(t *testing.T) {
 		t.Errorf("the records of the check API are %+v, want the first with its cost, and the second refused", r)
 	}
 
-	e.Server.Checks.LimitDescriptors("edge", []ratelimit.Descriptor{{Entries: []policy.DescriptorEntry{{Key: "k", Value: "v"}}}})
+	e.Server.Checks.LimitDescriptors(t.Context(), "edge", []ratelimit.Descriptor{{Entries: []policy.DescriptorEntry{{Key: "k", Value: "v"}}}})
 	if r := next(1)[0]; r.Status != 200 || !strings.HasSuffix(r.Path, "/ShouldRateLimit") {
 		t.Errorf("the record of Envoy's call is %+v, want a 200", r)
 	}
-	e.Server.Checks.LimitDescriptors("", nil)
+	e.Server.Checks.LimitDescriptors(t.Context(), "", nil)
 	if r := next(1)[0]; r.Status != 400 {
 		t.Errorf("the record of an invalid call is %+v, want a 400", r)
 	}

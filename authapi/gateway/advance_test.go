@@ -15,6 +15,7 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/limitstest"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
 	"sluice/limiter"
 )
@@ -35,7 +36,7 @@ func newAdvanced(t *testing.T, shadow bool, limits func(*authapi.Config), upstre
 		}}}
 		c.Limit.Policies = []policy.Policy{{
 			Name: "tokens", By: []policy.Dimension{policy.ByOrganization}, Routes: []string{"llm"}, Rule: r, Shadow: shadow,
-			Cost: authapi.CostSource{Header: "x-cost"}, Hold: 600,
+			Cost: price.Source{Header: "x-cost"}, Hold: 600,
 		}}
 	})
 	return e, e.PutKey(nil, "events:read"), func() int64 { return e.Spent("tokens", r, "org_1") }
@@ -165,7 +166,7 @@ func TestAdvance_ShadowQuotaGetsRoomDuringTheRequest(t *testing.T) {
 		c.Routes = []route.Route{{Name: "llm", PathPrefix: "/llm", Upstream: up.URL, Rules: []route.RouteRule{{Methods: []string{"GET"}, Cost: 5}}}}
 		c.Limit.Policies = []policy.Policy{{
 			Name: "tokens", By: []policy.Dimension{policy.ByOrganization}, Routes: []string{"llm"}, Rule: apitest.Window(1000, 86400), Shadow: true,
-			Cost: authapi.CostSource{Fields: []string{"usage.total_tokens"}}, Hold: 600,
+			Cost: price.Source{Fields: []string{"usage.total_tokens"}}, Hold: 600,
 		}}
 	})
 	e.Want(e.Send("GET", "/llm", e.PutKey(nil, "events:read"), nil), 200, "")
@@ -194,7 +195,7 @@ func TestAdvance_OfARateDelaysOthersOnlyWhileItRuns(t *testing.T) {
 		t.Run(algorithm, func(t *testing.T) {
 			t.Parallel()
 			running, costs := make(chan struct{}, 1), make(chan string)
-			send, e := startCharging(t, policy.Policy{Rule: rule, Cost: authapi.CostSource{Header: "X-Cost"}, Hold: 4000},
+			send, e := startCharging(t, policy.Policy{Rule: rule, Cost: price.Source{Header: "X-Cost"}, Hold: 4000},
 				func(w http.ResponseWriter, _ *http.Request) {
 					running <- struct{}{}
 					w.Header().Set("X-Cost", <-costs)
@@ -236,7 +237,7 @@ func TestAdvance_OfARateDelaysOthersOnlyWhileItRuns(t *testing.T) {
 func TestHeaders_ShowAQuotaThatIsAboutToEnd(t *testing.T) {
 	t.Parallel()
 	inField := respondAs("application/json", `{"n":6000}`)
-	fields := func(cost int64) authapi.CostSource { return authapi.CostSource{Fields: []string{"n"}, Default: cost} }
+	fields := func(cost int64) price.Source { return price.Source{Fields: []string{"n"}, Default: cost} }
 	for name, tt := range map[string]struct {
 		policy   policy.Policy
 		upstream http.HandlerFunc
@@ -245,8 +246,8 @@ func TestHeaders_ShowAQuotaThatIsAboutToEnd(t *testing.T) {
 		"a default cost":       {policy.Policy{Cost: fields(6000)}, inField, "[20000 20000 20000 20000]"},
 		"a high default cost":  {policy.Policy{Cost: fields(1e6)}, inField, "[20000 20000 20000 20000]"},
 		"no estimate":          {policy.Policy{Cost: fields(0)}, inField, "[100 20000 20000 20000]"},
-		"a high stated cost":   {policy.Policy{Cost: authapi.CostSource{Header: "X-Cost", Default: 5}}, costing("6000"), "[20000 20000 20000 20000]"},
-		"a low stated cost":    {policy.Policy{Cost: authapi.CostSource{Header: "X-Cost", Default: 6000}}, costing("5"), "[100 100 100 100]"},
+		"a high stated cost":   {policy.Policy{Cost: price.Source{Header: "X-Cost", Default: 5}}, costing("6000"), "[20000 20000 20000 20000]"},
+		"a low stated cost":    {policy.Policy{Cost: price.Source{Header: "X-Cost", Default: 6000}}, costing("5"), "[100 100 100 100]"},
 		"a small default cost": {policy.Policy{Cost: fields(5)}, respondAs("application/json", `{"n":5}`), "[100 100 100 100]"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/limitstest"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
 	"sluice/limiter"
 	"sluice/limiter/quota"
@@ -39,7 +40,7 @@ func startPrepaid(t *testing.T, slots int64, upstream http.HandlerFunc, change f
 		fixed := apitest.Balance("calls", policy.ByOrganization)
 		fixed.Routes, fixed.Refund = []string{"events"}, []string{"500"}
 		priced := fixed
-		priced.Name, priced.Hold, priced.HoldPerKiB, priced.Cost = "credits", 90, 10, authapi.CostSource{Fields: []string{"n"}}
+		priced.Name, priced.Hold, priced.HoldPerKiB, priced.Cost = "credits", 90, 10, price.Source{Fields: []string{"n"}}
 		c.Limit.Policies = []policy.Policy{priced, fixed, apitest.Slots("parallel", slots, policy.ByKey)}
 	})
 	key := e.PutKey(nil, "*")
@@ -197,7 +198,7 @@ func TestBalance_ShutdownDuringAStream(t *testing.T) {
 			e := apitest.StartGateway(t, streamUntil(done), func(c *authapi.Config, r *route.Route) {
 				l, r.IdleTimeout = apitest.UseLog(t, c), apitest.Timeout
 				priced := apitest.Balance("credits", policy.ByOrganization)
-				priced.Routes, priced.Hold, priced.Cost = []string{"events"}, 100, authapi.CostSource{Fields: []string{"n"}}
+				priced.Routes, priced.Hold, priced.Cost = []string{"events"}, 100, price.Source{Fields: []string{"n"}}
 				c.Limit.Policies = []policy.Policy{priced, apitest.Slots("parallel", 1, policy.ByKey)}
 			})
 			key := e.PutKey(nil, "*")

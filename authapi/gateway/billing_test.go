@@ -14,6 +14,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
 	"sluice/limiter"
 )
@@ -29,7 +30,7 @@ func newBilled(t *testing.T, shadow bool, upstream http.HandlerFunc) (e *apitest
 		c.Routes = []route.Route{{Name: "llm", PathPrefix: "/llm", Upstream: up.URL, Rules: []route.RouteRule{{Methods: []string{"*"}, Anonymous: true, Cost: 5}}}}
 		c.Limit.Policies = []policy.Policy{{
 			Name: "tokens", By: []policy.Dimension{policy.ByRoute}, Routes: []string{"llm"}, Rule: r, Shadow: shadow,
-			Cost: authapi.CostSource{Header: "x-cost", Fields: []string{"usage.tokens"}, Default: 77},
+			Cost: price.Source{Header: "x-cost", Fields: []string{"usage.tokens"}, Default: 77},
 		}}
 		spent = func() int64 {
 			v := l.Peek(limiter.Charge{Bucket: l.Bucket("policy/tokens/route", r, []byte("llm")), Rule: r, Cost: 1})

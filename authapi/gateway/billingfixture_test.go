@@ -111,7 +111,7 @@ func billingPolicies(refund string) []policy.Policy {
 		p.Methods = []string{"POST", "PUT", "HEAD", "DELETE", "PATCH", "REPORT"}
 		priced := p
 		priced.Name, priced.Hold = "priced_"+p.Name, advance
-		priced.Cost = authapi.CostSource{Header: "X-Cost", Fields: []string{"n"}, Default: defaultCost}
+		priced.Cost = price.Source{Header: "X-Cost", Fields: []string{"n"}, Default: defaultCost}
 		list = append(list, p, priced)
 	}
 	return list

@@ -20,6 +20,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/traffic/requestlog"
 	"sluice/limiter/base/longtest"
@@ -220,7 +221,7 @@ func newCrossing(t *testing.T, perEvent int64) *crossing {
 		bounded.Name, bounded.PathPrefix, bounded.MaxAnswerBytes = "bounded", "/bounded", 20
 		tokens := apitest.PolicyBy("tokens", apitest.Window(1e9, 3600), policy.ByOrganization)
 		tokens.Routes, tokens.Methods = []string{"open", "bounded"}, []string{"POST"}
-		tokens.Cost = authapi.CostSource{Fields: []string{"n|usage.total_tokens"}, Default: crossedDefault, PerEvent: perEvent}
+		tokens.Cost = price.Source{Fields: []string{"n|usage.total_tokens"}, Default: crossedDefault, PerEvent: perEvent}
 		c.Routes, c.Limit.Policies, c.Limit.APIKey = []route.Route{open, bounded}, []policy.Policy{tokens}, apitest.Rule(1e9)
 	})
 	s.key = s.PutKey(nil)

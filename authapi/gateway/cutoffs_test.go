@@ -15,6 +15,7 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/operator/explain"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/traffic/requestlog"
 	"sluice/limiter/base/longtest"
@@ -226,7 +227,7 @@ func TestUploads_ThatAreReadAheadCountForMaxRequests(t *testing.T) {
 			e := newRoute(t, func(c *authapi.Config, r *route.Route) {
 				c.ReadTimeout, r.IdleTimeout, r.IncludeUsage, r.MaxRequests = 2*time.Second, time.Hour, true, 1
 				tokens := apitest.PolicyBy("tokens", apitest.Window(1e6, 3600), policy.ByOrganization)
-				tokens.Routes, tokens.Cost = []string{r.Name}, authapi.CostSource{Fields: []string{"usage.total_tokens"}, Default: 1}
+				tokens.Routes, tokens.Cost = []string{r.Name}, price.Source{Fields: []string{"usage.total_tokens"}, Default: 1}
 				c.Limit.Policies = []policy.Policy{tokens}
 			}, newScript(t, stubborn).url)
 			key := e.PutKey(nil)

@@ -17,6 +17,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/traffic/requestlog"
 	"sluice/limiter/base/longtest"
@@ -117,7 +118,7 @@ func (l *mixedLoad) run(t *testing.T, connect func(s *site, down, up *wire) func
 			r.Rules = append(r.Rules, route.RouteRule{Methods: []string{publicMethod}, Anonymous: true})
 			c.Limit.Policies = []policy.Policy{{
 				Name: "tokens", By: []policy.Dimension{policy.ByOrganization}, Routes: []string{r.Name}, Methods: []string{paidMethod}, Rule: tokens,
-				Cost: authapi.CostSource{Fields: []string{"n"}, Default: 1000},
+				Cost: price.Source{Fields: []string{"n"}, Default: 1000},
 			}}
 		})
 		open := connect(s, &wire{rate: l.down}, &wire{rate: l.up})

@@ -18,6 +18,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/traffic/requestlog"
 )
@@ -142,7 +143,7 @@ func TestHTTP2_BusySiblingsKeepNoStreamForEver(t *testing.T) {
 				if tt.paid {
 					c.Limit.Policies = []policy.Policy{{
 						Name: "tokens", By: []policy.Dimension{policy.ByOrganization}, Routes: []string{r.Name}, Methods: []string{"POST"}, Rule: tokens,
-						Cost: authapi.CostSource{Fields: []string{"n"}, Default: 77},
+						Cost: price.Source{Fields: []string{"n"}, Default: 77},
 					}}
 				}
 			})

@@ -26,6 +26,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
 	"sluice/limiter/base/longtest"
 )
@@ -459,7 +460,7 @@ func TestHTTP2_ReadingOnForACostBlocksNoOtherCaller(t *testing.T) {
 			c.MaxConnsPerIP = left + 1
 			c.Limit.Policies = []policy.Policy{{
 				Name: "tokens", By: []policy.Dimension{policy.ByOrganization}, Routes: []string{r.Name}, Methods: []string{"GET"}, Rule: tokens,
-				Cost: authapi.CostSource{Fields: []string{"n"}, Default: 77},
+				Cost: price.Source{Fields: []string{"n"}, Default: 77},
 			}}
 		})
 		c := s.connect(smallWindow)

@@ -51,7 +51,7 @@ func TestIncludeUsage(t *testing.T) {
 		r.IncludeUsage = true
 		tokens := apitest.PolicyBy("tokens", rule, policy.ByOrganization)
 		tokens.Routes = []string{r.Name}
-		tokens.Cost = authapi.CostSource{Header: "X-Cost", Fields: []string{"usage.total_tokens"}, Default: defaultCost}
+		tokens.Cost = price.Source{Header: "X-Cost", Fields: []string{"usage.total_tokens"}, Default: defaultCost}
 		c.Limit.Policies = []policy.Policy{tokens}
 	})
 	key, picture := e.PutKey(nil, "events:write"), strings.Repeat("x", 100_000)
@@ -90,12 +90,12 @@ func TestIncludeUsage(t *testing.T) {
 
 func TestIncludeUsage_ByPath(t *testing.T) {
 	t.Parallel()
-	fields := authapi.CostSource{Fields: []string{"usage.total_tokens"}, Default: defaultCost, PerEvent: eventCost}
-	header := authapi.CostSource{Header: "X-Cost", Default: defaultCost, PerEvent: eventCost}
-	sheet := authapi.CostSource{Tokens: &price.Sheet{Input: 3e6, Output: 15e6}, Default: defaultCost}
+	fields := price.Source{Fields: []string{"usage.total_tokens"}, Default: defaultCost, PerEvent: eventCost}
+	header := price.Source{Header: "X-Cost", Default: defaultCost, PerEvent: eventCost}
+	sheet := price.Source{Tokens: &price.Sheet{Input: 3e6, Output: 15e6}, Default: defaultCost}
 	for name, tt := range map[string]struct {
 		byPath   bool
-		source   authapi.CostSource
+		source   price.Source
 		path     string
 		upstream http.HandlerFunc
 		paid     int64

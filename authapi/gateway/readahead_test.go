@@ -15,6 +15,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
 	"sluice/raftfsm/state"
 )
@@ -59,7 +60,7 @@ func TestIncludeUsage_BoundsUnfinishedBodies(t *testing.T) {
 				r.IncludeUsage = true
 				tokens := apitest.PolicyBy("tokens", quota, policy.ByOrganization)
 				tokens.Routes = []string{r.Name}
-				tokens.Cost = authapi.CostSource{Fields: []string{"usage.total_tokens"}, Default: defaultCost}
+				tokens.Cost = price.Source{Fields: []string{"usage.total_tokens"}, Default: defaultCost}
 				c.Limit.Policies = []policy.Policy{tokens}
 			})
 			keyOf := func(owner string) string { return e.PutKey(func(k *state.APIKey) { k.Owner = owner }, "events:write") }

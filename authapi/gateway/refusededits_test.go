@@ -10,6 +10,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/traffic/warning"
 )
@@ -29,7 +30,7 @@ func TestRefusedEdits_OneSuccessClearsAnUpstreamForGood(t *testing.T) {
 		r.IncludeUsage = true
 		tokens := apitest.PolicyBy("tokens", apitest.Window(1e6, 3600), policy.ByOrganization)
 		tokens.Routes = []string{r.Name}
-		tokens.Cost = authapi.CostSource{Fields: []string{"usage.total_tokens"}, Default: defaultCost}
+		tokens.Cost = price.Source{Fields: []string{"usage.total_tokens"}, Default: defaultCost}
 		c.Limit.Policies = []policy.Policy{tokens}
 	})
 	key := e.PutKey(nil, "events:write")

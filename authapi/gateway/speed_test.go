@@ -14,6 +14,7 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/operator/explain"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/traffic/requestlog"
 	"sluice/limiter/base/longtest"
@@ -53,7 +54,7 @@ func beginLargeDownload(t *testing.T, paid bool, upstreamTimeout time.Duration) 
 		c.WriteTimeout, r.IdleTimeout = slowTimeout, time.Hour
 		if paid {
 			tokens := apitest.PolicyBy("tokens", apitest.Window(1e6, 3600), policy.ByOrganization)
-			tokens.Routes, tokens.Cost = []string{r.Name}, authapi.CostSource{Fields: []string{"n"}, Default: largeDefault}
+			tokens.Routes, tokens.Cost = []string{r.Name}, price.Source{Fields: []string{"n"}, Default: largeDefault}
 			c.Limit.Policies = []policy.Policy{tokens}
 		}
 	}, s.url)

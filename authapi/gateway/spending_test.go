@@ -12,6 +12,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
 )
 
@@ -66,7 +67,7 @@ func TestSpending(t *testing.T) {
 				requests.Routes, requests.Refund = []string{"llm"}, []string{"500"}
 				tokens := requests
 				tokens.Name, tokens.Hold = "tokens", 200
-				tokens.Cost = authapi.CostSource{Header: "X-Cost", Fields: []string{"n"}, PerMillion: []int64{3e6}, Default: 400}
+				tokens.Cost = price.Source{Header: "X-Cost", Fields: []string{"n"}, PerMillion: []int64{3e6}, Default: 400}
 				c.Routes, c.Limit.Policies = []route.Route{r}, []policy.Policy{requests, tokens}
 			})
 			key := apitest.SecretOf(e.CreateKey(e.Ada.Token, e.Ada.Org, "events:read"))

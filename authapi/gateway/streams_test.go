@@ -23,6 +23,7 @@ import (
 	"sluice/authapi/operator"
 	"sluice/authapi/operator/explain"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
 	"sluice/raftfsm/state"
 )
@@ -82,7 +83,7 @@ func newFeed(t *testing.T, change func(*authapi.Config, *route.Route)) *feed {
 		c.Logger = slog.New(slog.NewTextHandler(&f.log, nil))
 		c.Limit.Policies = []policy.Policy{{
 			Name: "tokens", By: []policy.Dimension{policy.ByRoute}, Routes: []string{"paid"}, Rule: apitest.Window(1000, 86400),
-			Cost: authapi.CostSource{Fields: []string{"n"}, Default: 77},
+			Cost: price.Source{Fields: []string{"n"}, Default: 77},
 		}}
 		if change != nil {
 			change(c, r)

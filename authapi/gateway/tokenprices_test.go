@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/price"
@@ -41,7 +40,7 @@ func TestTokenPrices_TheModelChoosesOnlyTheirRows(t *testing.T) {
 			s.changePolicies(func(p *policy.Policy) {
 				p.Prices = []price.Row{{Tags: []string{"small"}, Cost: new(int64(fixedPrice))}}
 				if p.Name == "priced_quota" {
-					p.Cost = authapi.CostSource{Tokens: &price.Sheet{Input: 3e6, Output: 15e6}, Default: defaultCost}
+					p.Cost = price.Source{Tokens: &price.Sheet{Input: 3e6, Output: 15e6}, Default: defaultCost}
 					p.Prices = []price.Row{{Tags: []string{"small"}, Tokens: &price.Sheet{Input: 1e6, Output: 5e6}}}
 				}
 			})
@@ -65,7 +64,7 @@ func (s *billingFixture) sellTokens(tagField string) {
 	s.changeRoute(func(r *route.Route) { r.TagField = tagField })
 	s.changePolicies(func(p *policy.Policy) {
 		if p.Name == "priced_quota" {
-			p.Cost = authapi.CostSource{Tokens: &price.Sheet{Input: 3e6, Output: 15e6}, Default: defaultCost}
+			p.Cost = price.Source{Tokens: &price.Sheet{Input: 3e6, Output: 15e6}, Default: defaultCost}
 			p.Prices = []price.Row{{Tags: []string{"small"}, Tokens: &price.Sheet{Input: 1e6, Output: 5e6}}}
 		}
 	})

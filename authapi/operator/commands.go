@@ -189,11 +189,6 @@ func (s *Service) newOneTime(ctx context.Context) (secret, hash string, err erro
 	return secret, hash, err
 }
 
-// SetOneTimePassword is ResetPassword without a cleanup.
-func (s *Service) SetOneTimePassword(ctx context.Context, by Operator, name string) (OneTimePassword, error) {
-	return s.ResetPassword(ctx, by, name, account.Cleanup{})
-}
-
 // ResetPassword replaces a user's password with a one-time password that is valid for a day. The sign-in that uses it must set
 // a new password. All sessions end at once, and whatever cleanup selects is removed. Revoking many keys can take minutes.
 func (s *Service) ResetPassword(ctx context.Context, by Operator, name string, cleanup account.Cleanup) (OneTimePassword, error) {

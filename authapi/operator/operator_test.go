@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/account"
 	"sluice/authapi/apitest"
 	"sluice/authapi/operator"
 	"sluice/authapi/web"
@@ -104,7 +105,7 @@ func TestOneTimePassword(t *testing.T) {
 	}
 	set := func() string {
 		t.Helper()
-		made, err := e.Server.Operator.SetOneTimePassword(t.Context(), apitest.Operator, p.Name)
+		made, err := e.Server.Operator.ResetPassword(t.Context(), apitest.Operator, p.Name, account.Cleanup{})
 		if err != nil || made.UserID != p.ID || len(made.Password) != 23 || made.ExpiresAt == "" {
 			t.Fatalf("set: %+v, %v", made, err)
 		}
@@ -145,7 +146,7 @@ func TestOneTimePassword(t *testing.T) {
 	if _, err := e.Server.Operator.SetUserDisabled(t.Context(), apitest.Operator, p.Name, true, ""); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := e.Server.Operator.SetOneTimePassword(t.Context(), apitest.Operator, p.Name); problemCode(err) != "conflict" {
+	if _, err := e.Server.Operator.ResetPassword(t.Context(), apitest.Operator, p.Name, account.Cleanup{}); problemCode(err) != "conflict" {
 		t.Errorf("of a disabled user: %v", err)
 	}
 	for _, ev := range e.EveryEvent(nil).Data {
@@ -160,7 +161,7 @@ func TestOneTimePassword_TwoAtOnce(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, nil)
 	p := e.Register()
-	made, err := e.Server.Operator.SetOneTimePassword(t.Context(), apitest.Operator, p.Name)
+	made, err := e.Server.Operator.ResetPassword(t.Context(), apitest.Operator, p.Name, account.Cleanup{})
 	if err != nil {
 		t.Fatal(err)
 	}

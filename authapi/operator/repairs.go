@@ -95,11 +95,6 @@ func (s *Service) RenameOrganization(ctx context.Context, by Operator, id, name,
 	})
 }
 
-// UpdateKey changes the fields of a key that req has. As with [Service.SetKeyLimit], a limit may be above the plan.
-func (s *Service) UpdateKey(ctx context.Context, by Operator, name string, req organization.UpdateKeyRequest, note string) (Key, error) {
-	return s.UpdateKeyIf(ctx, by, name, "", req, note)
-}
-
 // KeyTag returns a key's entity tag, for [Service.UpdateKeyIf].
 func (s *Service) KeyTag(name string) (string, error) {
 	key, err := s.lookUpKey(name)
@@ -109,7 +104,8 @@ func (s *Service) KeyTag(name string) (string, error) {
 	return key.ETag(), nil
 }
 
-// UpdateKeyIf is UpdateKey, but returns a 409 if the key no longer has this entity tag. The tag "" matches every key.
+// UpdateKeyIf changes the fields of a key that req has. As with [Service.SetKeyLimit], a limit may be above the plan.
+// It returns a 409 if the key no longer has this entity tag. The tag "" matches every key.
 func (s *Service) UpdateKeyIf(ctx context.Context, by Operator, name, tag string, req organization.UpdateKeyRequest, note string) (Key, error) {
 	r := repair{s, by, note}
 	key, err := r.lookUpKey(name)

@@ -278,12 +278,7 @@ func (s *Service) addressSubject(text string) (policy.Subject, error) {
 // ResetLimits sets the subject's counters back to zero on every node, with one command and audit event per 64 buckets. It
 // returns once this node has applied the reset. Errors are those of [replica.Client.Propose]. After an error, earlier groups of
 // 64 buckets stay reset.
-func (s *Service) ResetLimits(ctx context.Context, subject policy.Subject) error {
-	return s.ResetLimitsBy(ctx, Operator{}, subject)
-}
-
-// ResetLimitsBy is like ResetLimits and names the operator in the audit log.
-func (s *Service) ResetLimitsBy(ctx context.Context, by Operator, subject policy.Subject) error {
+func (s *Service) ResetLimits(ctx context.Context, by Operator, subject policy.Subject) error {
 	for buckets := range slices.Chunk(subject.Buckets, replica.MaxResets) {
 		now := s.cfg.Clock()
 		cmd := state.ResetBucket{At: now.UnixMilli()}

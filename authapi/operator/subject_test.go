@@ -193,7 +193,7 @@ func TestResetLimits_CommandsAndAudit(t *testing.T) {
 	for i := range 70 {
 		s.Buckets = append(s.Buckets, policy.SubjectBucket{Policy: []string{"api_key", "day"}[i%2], Bucket: limiter.BucketID{byte(i + 1)}, Rule: apitest.Window(5, 60)})
 	}
-	if err := e.Server.Operator.ResetLimits(context.Background(), s); err != nil {
+	if err := e.Server.Operator.ResetLimits(context.Background(), operator.Operator{}, s); err != nil {
 		t.Fatal(err)
 	}
 	if len(commands) != 2 || len(commands[0].Buckets) != 64 || len(commands[1].Buckets) != 6 {
@@ -222,7 +222,7 @@ func TestResetLimits_CommandsAndAudit(t *testing.T) {
 		}
 	}
 	e.Cluster.SetUnavailable(state.ErrUnavailable)
-	if err := e.Server.Operator.ResetLimits(context.Background(), s); !errors.Is(err, state.ErrUnavailable) {
+	if err := e.Server.Operator.ResetLimits(context.Background(), operator.Operator{}, s); !errors.Is(err, state.ErrUnavailable) {
 		t.Errorf("without a leader: %v", err)
 	}
 }
@@ -235,14 +235,14 @@ func TestResetLimits_FailsWhileRoomIsBeingMade(t *testing.T) {
 		buckets = append(buckets, policy.SubjectBucket{Policy: "api_key", Bucket: limiter.BucketID{1, byte(i), byte(i >> 8)}, Rule: apitest.Window(5, 60)})
 	}
 	s := policy.Subject{Kind: "api_key", ID: "key_1", Buckets: buckets[1:]}
-	if err := e.Server.Operator.ResetLimits(t.Context(), s); err != nil {
+	if err := e.Server.Operator.ResetLimits(t.Context(), operator.Operator{}, s); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := e.Cluster.Propose(t.Context(), [16]byte{1}, state.Horizon{Until: apitest.Epoch.AddDate(0, 0, 2).UnixMilli()}); err != nil {
 		t.Fatal(err)
 	}
 	s.Buckets = buckets[:1]
-	if err := e.Server.Operator.ResetLimits(t.Context(), s); !replica.RefusedWith(err, state.CodeTooManyResets) {
+	if err := e.Server.Operator.ResetLimits(t.Context(), operator.Operator{}, s); !replica.RefusedWith(err, state.CodeTooManyResets) {
 		t.Errorf("got %v, want too many resets", err)
 	}
 }

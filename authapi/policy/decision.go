@@ -329,8 +329,8 @@ func (d *Decision) GatherAddress(open bool, cost int64) {
 }
 
 // GatherSignIn is GatherAddress with the policy for sign-ins.
-func (d *Decision) GatherSignIn(open bool, cost int64) {
-	d.gatherAddress(d.live.policies.signIn, open, cost)
+func (d *Decision) GatherSignIn(cost int64) {
+	d.gatherAddress(d.live.policies.signIn, true, cost)
 }
 
 // GatherRegistration is GatherAddress with the policy for registrations.

@@ -15,6 +15,7 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/limitstest"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
@@ -138,7 +139,7 @@ func TestSpending_TheInvoiceIsWhatWasServed(t *testing.T) {
 func TestSpending_OfAPricedPolicy(t *testing.T) {
 	t.Parallel()
 	s := newShop(t, func(_ *authapi.Config, month *policy.Policy) {
-		month.Cost, month.Hold = authapi.CostSource{Header: "X-Cost"}, 20
+		month.Cost, month.Hold = price.Source{Header: "X-Cost"}, 20
 		month.Refund, month.Methods = []string{"5xx"}, []string{"POST", "PUT", "DELETE"}
 	})
 	s.want("POST /down", 502, "api_key=99 month=40")
@@ -202,7 +203,7 @@ func TestSpending_EachProvisionalChargeEndsOnce(t *testing.T) {
 		limits.Real, c.Limits = apitest.UseLog(t, c), limits
 		month.Rule, month.Refund = apitest.Daily(1000), []string{"5xx"}
 		tokens := *month
-		tokens.Name, tokens.Cost, tokens.Hold = "tokens", authapi.CostSource{Header: "X-Cost"}, 20
+		tokens.Name, tokens.Cost, tokens.Hold = "tokens", price.Source{Header: "X-Cost"}, 20
 		c.Limit.Policies = append(c.Limit.Policies, tokens)
 	})
 	for _, method := range []string{"GET", "PUT", "DELETE"} {

@@ -42,16 +42,10 @@ func AskBeforeRise(have, need uint64) error {
 			"after that, no node can go back to the previous version", have, need))
 }
 
-// NeedLevel returns nil if a cluster of level have can use a feature of level need. Otherwise it returns a 409.
-//
-// For an operator, NeedLevel raises the level at once, unless the context's [LevelGuard] refuses. A call that may still be refused
-// must use [AtLevel] instead.
-func (c *Client) NeedLevel(ctx context.Context, by state.Actor, have, need uint64) error {
-	if have >= need {
+// raiseLevel raises the cluster's level at once, unless the context's [LevelGuard] refuses. It returns a 409 if a member is behind.
+func (c *Client) raiseLevel(ctx context.Context, need uint64) error {
+	if need == 0 {
 		return nil
-	}
-	if !by.Operator {
-		return KeepLevel(ctx, need)
 	}
 	_, err := c.Propose(ctx, state.RaiseLevel{Level: need})
 	if errors.Is(err, state.ErrUnavailable) {

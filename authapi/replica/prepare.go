@@ -45,7 +45,7 @@ func Try(ctx context.Context, commands ...state.Command) (result state.Result, c
 }
 
 // AtLevel returns a context for commands that require the level need, in a cluster of level have. If that is too low, an operator's
-// command raises it as [Client.NeedLevel] does. Any other actor gets a 409.
+// command raises it as [Client.raiseLevel] does. Any other actor gets a 409.
 func AtLevel(ctx context.Context, by state.Actor, have, need uint64) (context.Context, error) {
 	if have >= need {
 		return ctx, nil
@@ -79,7 +79,7 @@ func (c *Client) proposePrepared(ctx context.Context, p preparation, cmd state.C
 	case !changes:
 		return result, refusalOf(result)
 	}
-	if err := c.NeedLevel(ctx, state.Actor{Operator: true}, 0, p.level); err != nil {
+	if err := c.raiseLevel(ctx, p.level); err != nil {
 		return state.Result{}, err
 	}
 	for _, first := range p.commands {

@@ -113,7 +113,7 @@ type State interface {
 	GossipKeyring() (*state.GossipKeyring, error)
 	// Audit lists at most limit events, newest first, older than the event id `before` ("" for the newest). next is the
 	// `before` to go on with, "" if the list ends. A page may be shorter than limit, or empty, and yet have a next.
-	Audit(filter AuditFilter, before string, limit int) (events []state.AuditEvent, next string, err error)
+	Audit(filter state.AuditFilter, before string, limit int) (events []state.AuditEvent, next string, err error)
 
 	Revocations
 	StoredBytes
@@ -136,9 +136,6 @@ func OwnerOf(s State, organizationID, id string) (*state.Owner, error) {
 	}
 	return s.Owner(organizationID, id)
 }
-
-// AuditFilter selects audit events; zero fields select all.
-type AuditFilter = state.AuditFilter
 
 // Cluster is how the handlers change the replicated state and learn how fresh it is.
 type Cluster interface {

@@ -45,7 +45,7 @@ func userRoutes(api *authapi.Server) []adminhttp.Endpoint {
 		adminhttp.JSON(adminapi.DisableUser, func(r *http.Request, in adminapi.DisableRequest) (operator.User, error) {
 			return api.Operator.DisableUser(r.Context(), adminhttp.Operator(r), r.PathValue("user"), in.KeepSellerKeys, in.Note)
 		}),
-		adminhttp.JSON(adminapi.EnableUser, func(r *http.Request, in adminapi.UserStateRequest) (operator.User, error) {
+		adminhttp.JSON(adminapi.EnableUser, func(r *http.Request, in adminapi.NoteRequest) (operator.User, error) {
 			return api.Operator.SetUserDisabled(r.Context(), adminhttp.Operator(r), r.PathValue("user"), false, in.Note)
 		}),
 		adminhttp.JSON(adminapi.ResetPassword, func(r *http.Request, in adminapi.PasswordRequest) (operator.OneTimePassword, error) {

@@ -300,7 +300,7 @@ func (a *Server) resetLimits(r *http.Request, q adminapi.LimitsQuery) (adminapi.
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), consensus.ProposeTimeout)
 	defer cancel()
-	if err := a.cfg.API.Operator.ResetLimitsBy(ctx, adminhttp.Operator(r), s); err != nil {
+	if err := a.cfg.API.Operator.ResetLimits(ctx, adminhttp.Operator(r), s); err != nil {
 		return adminapi.LimitsReset{}, resetProblem(err)
 	}
 	a.cfg.Settings.TellLimiter() // so that the next request on this node sees the reset

@@ -15,7 +15,7 @@ var (
 	CreateUser     = post[UserRequest, operator.CreatedUser]("/v1/users", Operate)
 	GetUser        = get[operator.User]("/v1/users/{user}", Read, "expand")
 	DisableUser    = post[DisableRequest, operator.User]("/v1/users/{user}/disable", Operate)
-	EnableUser     = post[UserStateRequest, operator.User]("/v1/users/{user}/enable", Operate)
+	EnableUser     = post[NoteRequest, operator.User]("/v1/users/{user}/enable", Operate)
 	ResetPassword  = post[PasswordRequest, operator.OneTimePassword]("/v1/users/{user}/password", Operate)
 	IssueResetCode = post[struct{}, operator.ResetCode]("/v1/users/{user}/reset-code", Operate)
 	SetEmail       = post[EmailRequest, operator.User]("/v1/users/{user}/email", Operate)
@@ -61,9 +61,6 @@ type UserRequest struct {
 	Email    string `json:"email"`
 	Verified bool   `json:"email_verified,omitempty"`
 }
-
-// UserStateRequest is the body of [EnableUser]. [DisableUser] takes it too.
-type UserStateRequest = NoteRequest
 
 // DisableRequest is the body of [DisableUser].
 type DisableRequest struct {

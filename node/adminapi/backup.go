@@ -81,6 +81,3 @@ func (l RestoreLoss) String() string {
 const RestoreWarning = "a restore undoes every change since the backup: " +
 	"revoked and disabled keys, suspended customers, removed members and old passwords work again, and newer keys and accounts are gone. " +
 	"To keep newer keys, make a backup now: `sluice backup export` brings them back after the restore"
-
-// Warning returns [RestoreWarning].
-func (RestoreLoss) Warning() string { return RestoreWarning }

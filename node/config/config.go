@@ -159,7 +159,7 @@ func Default() Config {
 		Auth:            defaultAuth(),
 		OAuth:           trust.DefaultOAuth(),
 		Plans:           map[string]RuleConfig{},
-		Scopes:          ScopesConfig{Resources: authapi.DefaultScopeResources(), SelfService: []string{}},
+		Scopes:          ScopesConfig{Resources: policy.DefaultResources(), SelfService: []string{}},
 		Routes:          []routes.Entry{},
 		Membership:      defaultMembership,
 		Webhooks:        []webhook.Entry{},

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"sluice/authapi"
+	"sluice/authapi/policy"
 	"sluice/node/base/finding"
 	"sluice/node/config/routes"
 )
@@ -43,7 +43,7 @@ func (v *validator) costs() {
 	if err != nil || v.kept || len(v.problems) > 0 {
 		return
 	}
-	for _, u := range authapi.UnpayableCosts(limits, routes.API(v.c.Routes)) {
+	for _, u := range policy.UnpayableCosts(limits, routes.API(v.c.Routes)) {
 		key, field, capacity := v.c.basicLimitKey(u.Policy, u.Plan, u.Route), ".limit", u.Limit.Limit
 		if i := slices.IndexFunc(v.c.Limits.Policies, func(p PolicyConfig) bool { return p.Name == u.Policy }); i >= 0 {
 			if key = fmt.Sprintf("limits.policies[%d]", i); u.Limit.Limit != v.c.Limits.Policies[i].Limit {

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"sluice/authapi"
 	"sluice/authapi/apiconfig"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/price"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/limiter/calendar"
@@ -265,7 +265,7 @@ func (c *Config) apiLimits() (policy.LimitConfig, error) {
 			Environments: append([]string(nil), p.Environments...), Hold: p.Hold, HoldPerKiB: p.HoldPerKiB, LowAt: p.LowAt,
 			Methods: c.withMeantMethods(p.Methods), PlanLimits: maps.Clone(p.PlanLimits), Refund: slices.Clone(p.Refund), NotifyAt: slices.Clone(p.NotifyAt),
 			Charge: p.Charge, Prices: apiPrices(p.Prices),
-			Cost: authapi.CostSource{
+			Cost: price.Source{
 				Header: p.CostHeader, Fields: slices.Clone(p.CostFields), PerMillion: slices.Clone(p.CostPerMillion),
 				Tokens: p.TokenPrices.sheet(), Default: p.CostDefault, PerEvent: p.CostPerEvent,
 			},

@@ -101,10 +101,7 @@ func (v *validator) registration() {
 
 // doorFindings returns what strangers can do by registering.
 func (c *Config) doorFindings() (found []Finding) {
-	if c.Auth.Registration != "open" {
-		return found
-	}
-	if len(c.Limits.KeyCeiling.ExemptEnvironments) > 0 {
+	if c.Auth.Registration == "open" && len(c.Limits.KeyCeiling.ExemptEnvironments) > 0 {
 		found = append(found, finding.New("limits.key_ceiling.exempt_environments",
 			"limits.key_ceiling.exempt_environments lets anybody who registers create a key with any limit",
 			"use exempt_organizations if outsiders can reach the cluster (docs/operate/checklist.md#decide-who-may-come-in)"))

@@ -151,7 +151,7 @@ func (s *server) newSession(user, session string, org *state.Organization, role 
 	s.Cluster.PutUser(state.User{ID: user, Username: user, PersonalOrg: personal, CreatedAt: 1})
 	s.Cluster.PutMembership(state.Membership{OrganizationID: org.ID, UserID: user, Role: role})
 	s.Cluster.PutSession(state.Session{ID: session, UserID: user, CreatedAt: 1, ExpiresAt: s.Clock.Now().AddDate(1, 0, 0).UnixMilli()})
-	token, _, err := s.Server.Credentials.Tokens().Issue(user, session, org.ID, s.Clock.Now())
+	token, _, err := s.Server.Credentials.Tokens().IssueFor(credential.Holder{UserID: user, SessionID: session, OrganizationID: org.ID, Deadline: credential.Never}, s.Clock.Now())
 	if err != nil {
 		s.T.Fatal(err)
 	}

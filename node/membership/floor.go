@@ -110,9 +110,8 @@ func (ms *Membership) yieldToOlder(ctx context.Context, k *consensus.Raft) {
 	}
 }
 
-// mayForce reports whether the level may rise without the silent members. common is the highest level that all others know.
-// The caller holds ms.levels.
-func (ms *Membership) mayForce(common uint64) bool {
+// mayForce reports whether the level may rise without the silent members. The caller holds ms.levels.
+func (ms *Membership) mayForce() bool {
 	if ms.cfg.FSM.Level() >= state.Floor {
 		return false
 	}

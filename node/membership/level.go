@@ -71,7 +71,7 @@ func (ms *Membership) RaiseLevel(ctx context.Context, k *consensus.Raft, level u
 		common = min(common, known)
 	}
 	var rise state.Command = state.RaiseLevel{Level: common}
-	if len(behind) > 0 && ms.mayForce(common) {
+	if len(behind) > 0 && ms.mayForce() {
 		ms.cfg.Log.Warn("the level rises without some members: they must run this version when they return", "members", strings.Join(behind, "; "))
 		rise = state.ForceLevel{Level: common}
 	} else if len(behind) > 0 {

@@ -106,7 +106,7 @@ func TestResetPassword_TakesAway(t *testing.T) {
 		x.Cluster.PutKey(state.APIKey{ID: fmt.Sprintf("key_%026d", i), OrganizationID: p.Org, CreatedBy: p.ID, Hash: fmt.Append(nil, i), CreatedAt: 1})
 	}
 	by := operator.Operator{Address: "192.0.2.1"}
-	made, err := x.Server.Operator.SetOneTimePassword(t.Context(), by, p.Name)
+	made, err := x.Server.Operator.ResetPassword(t.Context(), by, p.Name, account.Cleanup{})
 	if err != nil || len(made.Stays.Identities) != 1 || len(made.Stays.APIKeys) != 251 || made.Stays.More {
 		t.Fatalf("%d identities, %d keys, more %v; %v", len(made.Stays.Identities), len(made.Stays.APIKeys), made.Stays.More, err)
 	}

@@ -117,11 +117,6 @@ func (v enabledValue) keyText() string {
 	return ""
 }
 
-// Given reports whether any field is present.
-func (f *KeyFields) Given() bool {
-	return slices.ContainsFunc(keyFields(f, nil, nil), func(row keyField) bool { return row.sent != nil })
-}
-
 // Fill copies the fields into a new key and returns their mistakes. A field that is absent, null or empty leaves the key's value.
 func (f *KeyFields) Fill(key *state.APIKey) (wrong []web.FieldError) {
 	for _, row := range keyFields(f, nil, key) {

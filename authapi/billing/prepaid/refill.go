@@ -24,7 +24,7 @@ func (s *Service) configure(ctx context.Context, actor state.Actor, name quota.B
 		} else if b == nil {
 			return web.NotFound()
 		}
-		planned, refill := s.plan(ctx, p, b, billing, c)
+		planned, refill := plan(p, b, billing, c)
 		newLowAt := c.LowAt != nil && *c.LowAt != b.LowAt
 		if c.Create || refill != b.Refill || newLowAt {
 			outcome, err = s.propose(ctx, p, actor, b, planned, audit)
@@ -38,9 +38,7 @@ func (s *Service) configure(ctx context.Context, actor state.Actor, name quota.B
 }
 
 // plan returns c as the log takes it, and the refill that b has afterwards.
-func (s *Service) plan(ctx context.Context, p quota.Proposer, b *quota.Balance, billing calendar.Billing,
-	c quota.BalanceChange,
-) (quota.BalanceChange, quota.Refill) {
+func plan(p quota.Proposer, b *quota.Balance, billing calendar.Billing, c quota.BalanceChange) (quota.BalanceChange, quota.Refill) {
 	if c.Refill == nil {
 		return c, b.Refill
 	}

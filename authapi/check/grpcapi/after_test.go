@@ -34,7 +34,7 @@ func newBudget(t *testing.T, change func(*policy.Policy)) *service {
 // balance returns what is left for a user, or the debt as a negative number.
 func (s *service) balance(user string) int64 {
 	s.t.Helper()
-	st, _, err := s.api.Checks.LimitDescriptors("edge", []ratelimit.Descriptor{{Entries: entries("user", user)}})
+	st, _, err := s.api.Checks.LimitDescriptors(s.t.Context(), "edge", []ratelimit.Descriptor{{Entries: entries("user", user)}})
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -39,7 +39,7 @@ func (r *rateLimits) ShouldRateLimit(ctx context.Context, req *ratelimitv3.RateL
 		}
 		list = append(list, d)
 	}
-	statuses, over, err := r.server.cfg.Checks.LimitDescriptorsContext(ctx, req.GetDomain(), list)
+	statuses, over, err := r.server.cfg.Checks.LimitDescriptors(ctx, req.GetDomain(), list)
 	if err != nil {
 		return nil, r.server.failure("ShouldRateLimit", err)
 	}

@@ -32,10 +32,9 @@ type DescriptorStatus struct {
 	Shadow bool
 	// Verdict is that of the descriptor alone.
 	Verdict limiter.Verdict
-	// Remaining is the number of units left, as in the headers. ResetAt is the value of X-RateLimit-Reset, and ResetIn
-	// the seconds until then.
-	Remaining, ResetAt, ResetIn int64
-	// UntilReset is ResetIn without the rounding to whole seconds.
+	// Remaining is the number of units left, as in the headers. ResetAt is the value of X-RateLimit-Reset.
+	Remaining, ResetAt int64
+	// UntilReset is the time until the reset, without the rounding to whole seconds.
 	UntilReset time.Duration
 
 	policy *policy.Limit
@@ -56,13 +55,8 @@ var ErrDescriptor = errors.New("invalid descriptors")
 // Shadow policies are charged separately, after the others have let the request pass. A domain without rules limits nothing,
 // even if its descriptors carry limits.
 //
-// Errors: ErrDescriptor and state.ErrUnavailable. After an error nothing is spent.
-func (s *Service) LimitDescriptors(domain string, list []Descriptor) (statuses []DescriptorStatus, over bool, err error) {
-	return s.LimitDescriptorsContext(context.Background(), domain, list)
-}
-
-// LimitDescriptorsContext is LimitDescriptors for a caller that can leave. If ctx ends while the call waits, nothing is spent.
-func (s *Service) LimitDescriptorsContext(ctx context.Context, domain string, list []Descriptor) (statuses []DescriptorStatus, over bool, err error) {
+// Errors: ErrDescriptor and state.ErrUnavailable. After an error nothing is spent. Nor is anything spent if ctx ends while the call waits.
+func (s *Service) LimitDescriptors(ctx context.Context, domain string, list []Descriptor) (statuses []DescriptorStatus, over bool, err error) {
 	began := s.cfg.Clock()
 	defer func() { s.recordDescriptors(began, statuses, over, err) }()
 	if err := checkDescriptors(domain, list); err != nil {
@@ -130,7 +124,6 @@ func (s *Service) limitDescriptors(set *policy.Settings, domain string, list []D
 			continue
 		}
 		st.Remaining, st.ResetAt, _ = st.policy.Shown(&st.Verdict, now.Unix())
-		st.ResetIn = max(st.ResetAt-now.Unix(), 0)
 		st.UntilReset = max(time.UnixMilli(policy.ResetMillis(st.Rule, &st.Verdict, now.UnixMilli())).Sub(now), 0)
 	}
 	return statuses, outcome, false

@@ -84,7 +84,7 @@ func TestQuota_PostponedIsNotUsedUp(t *testing.T) {
 	if hit.Status != "OVER_LIMIT" || hit.Remaining != "5" || hit.ResetTime != strconv.FormatInt(e.Clock.Now().UnixMilli()+1000, 10) {
 		t.Errorf("Gubernator: %+v, want 5 left and a reset in a second", hit)
 	}
-	statuses, over, err := e.Server.Checks.LimitDescriptors("d", []ratelimit.Descriptor{{Entries: []policy.DescriptorEntry{{Key: "k", Value: "v"}}, Cost: 2}})
+	statuses, over, err := e.Server.Checks.LimitDescriptors(t.Context(), "d", []ratelimit.Descriptor{{Entries: []policy.DescriptorEntry{{Key: "k", Value: "v"}}, Cost: 2}})
 	if err != nil || !over || statuses[0].Remaining != 5 || statuses[0].UntilReset != time.Second {
 		t.Errorf("descriptor: %+v, %v, %v; want 5 left and a reset in a second", statuses, over, err)
 	}

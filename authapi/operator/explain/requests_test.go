@@ -121,7 +121,7 @@ func TestWhy_FindsRefusedChecks(t *testing.T) {
 		e.Want(e.Send("POST", "/v1/GetRateLimits", key["key"].(string), object{"requests": []object{
 			{"name": "n", "unique_key": subject, "hits": "2", "limit": "1", "duration": "60000"},
 		}}), 200, "")
-		if _, over, err := e.Server.Checks.LimitDescriptors("shop", []ratelimit.Descriptor{{Entries: []policy.DescriptorEntry{{Key: "client", Value: subject}}, Cost: 1}}); !over {
+		if _, over, err := e.Server.Checks.LimitDescriptors(t.Context(), "shop", []ratelimit.Descriptor{{Entries: []policy.DescriptorEntry{{Key: "client", Value: subject}}, Cost: 1}}); !over {
 			t.Fatalf("the descriptor has passed: %v", err)
 		}
 		for text, want := range map[string]int{subject: 2, check.Header.Get("X-Request-Id"): 1, "passes": 0, key["id"].(string): 0} {

@@ -91,13 +91,13 @@ func escapeProblem(path string) string {
 }
 
 // TemplateProblem returns a message if path looks like a template or a regular expression, otherwise "". Such a path may pass
-// RoutePathProblem, but it is taken literally. If names is true, segments "{name}" are accepted; see [Route.Template].
-func TemplateProblem(path string, names bool) string {
+// RoutePathProblem, but it is taken literally. Segments "{name}" are accepted; see [Route.Template].
+func TemplateProblem(path string) string {
 	covers := strings.TrimSuffix(strings.TrimPrefix(path, "^"), "$")
 	template := covers != path
 	from := 0
 	for segment := range strings.SplitSeq(covers, "/") {
-		if templateText(escapedBraces.Replace(segment)) && (!names || !parameterSegment.MatchString(segment)) {
+		if templateText(escapedBraces.Replace(segment)) && !parameterSegment.MatchString(segment) {
 			template, covers = true, strings.TrimSuffix(covers[:from], "/")
 			break
 		}

@@ -53,9 +53,6 @@ func (c *StorageSettings) Thresholds(size int64) (low, critical int64) {
 	return threshold(c.LowFreeBytes, c.LowFreePercent, size), threshold(c.CriticalFreeBytes, c.CriticalFreePercent, size)
 }
 
-// Marks is the former name of [StorageSettings.Thresholds].
-func (c *StorageSettings) Marks(size int64) (low, critical int64) { return c.Thresholds(size) }
-
 // threshold returns the smaller of bytes and a percentage of the volume, so that one default suits small and large volumes. A
 // percentage of 0 is ignored.
 func threshold(bytes int64, percent int, size int64) int64 {

@@ -175,7 +175,7 @@ func (v *Checker) upstreams(key string, r *Entry) {
 func (v *Checker) route(i int) {
 	r := v.Routes[i]
 	key := Key(i)
-	problem, template := route.RoutePathProblem(r.Path), route.TemplateProblem(r.Path, true)
+	problem, template := route.RoutePathProblem(r.Path), route.TemplateProblem(r.Path)
 	switch {
 	case r.Path == "":
 		v.Fail(key+".path", "is missing")

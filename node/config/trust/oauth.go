@@ -140,9 +140,6 @@ func (c *OAuthConfig) Load() (oauth.Settings, error) {
 	return out, nil
 }
 
-// Notes returns the messages of [ProviderFindings].
-func (c *OAuthConfig) Notes() (notes []string) { return finding.Texts(ProviderFindings(c)) }
-
 // ProviderFindings names the providers that are known not to work.
 func ProviderFindings(c *OAuthConfig) (found []finding.Finding) {
 	for _, p := range c.Enabled() {

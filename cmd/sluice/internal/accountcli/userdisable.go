@@ -112,7 +112,7 @@ func (c *userEnableCommand) Run(ctx context.Context, env shell.Env) error {
 	if err := c.check(); err != nil {
 		return err
 	}
-	req := adminclient.NewRequest(adminapi.EnableUser.For(c.User), adminapi.UserStateRequest{Note: c.Note}, adminclient.DefaultTimeout)
+	req := adminclient.NewRequest(adminapi.EnableUser.For(c.User), adminapi.NoteRequest{Note: c.Note}, adminclient.DefaultTimeout)
 	user, err := adminclient.Fetch(ctx, &c.Flags, env, req)
 	if err != nil {
 		return err
