@@ -40,20 +40,11 @@ func build(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	set, err := policy.Compile(cfg.Limit, cfg.Routes, cfg.ScopeResources, nil)
+	set, _, err := buildLive(cfg.Live(), nil)
 	if err != nil {
 		return nil, err
 	}
-	set.UseBarriers(cfg.Barriers)
-	set.UseIssuers(cfg.Issuers)
-	set.UseSelfService(cfg.SelfServiceScopes)
 	set.CompareSites(cfg.NoPreflights)
-	if err := checkClaimLimits(cfg.Limit.Policies, cfg.Issuers); err != nil {
-		return nil, err
-	}
-	if err := checkIssuers(cfg.Issuers, cfg.Routes); err != nil {
-		return nil, err
-	}
 	s := &Server{cfg: cfg}
 	if err := s.buildEdge(); err != nil {
 		return nil, err

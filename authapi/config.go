@@ -114,9 +114,7 @@ func (c Config) withDefaults() (Config, error) {
 	c.HTTP, c.Auth = c.HTTP.WithDefaults(), c.Auth.WithDefaults()
 	c.DebugHeader = c.Limit.DebugHeader
 	set := c.Live()
-	if err := set.fill(); err != nil {
-		problems = append(problems, err)
-	}
+	problems = append(problems, set.fill())
 	c.Limit, c.ScopeResources = set.Limit, set.ScopeResources
 	return c, errors.Join(problems...)
 }

@@ -105,16 +105,6 @@ const (
 	viaHTTP10 = "1.0 sluice"
 )
 
-// plainName reports whether b is a token, as methods and the names of headers must be.
-func plainName(b []byte) bool {
-	for _, ch := range b {
-		if !web.IsTokenChar(ch) {
-			return false
-		}
-	}
-	return len(b) > 0
-}
-
 // plainWord reports whether b has no space and no control character.
 func plainWord(b []byte) bool {
 	for _, ch := range b {

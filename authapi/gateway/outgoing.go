@@ -80,7 +80,7 @@ func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
 	if r.Settings.PreserveHost {
 		out.host = in.Header.Host()
 	}
-	if !plainName(out.method) || !plainWord(out.path) || !plainWord(out.query) || !httpguts.ValidHostHeader(string(out.host)) {
+	if !web.IsHeaderName(out.method) || !plainWord(out.path) || !plainWord(out.query) || !httpguts.ValidHostHeader(string(out.host)) {
 		return errMalformed("the method, the target or the host has a character that is not allowed")
 	}
 	if r.Places.Parameters() != nil {

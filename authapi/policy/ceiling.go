@@ -133,7 +133,7 @@ func (set *Settings) LimitsInForce(k *state.APIKey, a Account) (inForce []LimitI
 	})
 	for _, l := range all {
 		hides := func(tighter LimitInForce) bool {
-			return capacityOf(tighter.Rule) <= capacityOf(l.Rule) && tighter.Rule.Length() >= l.Rule.Length()
+			return CapacityOf(tighter.Rule) <= CapacityOf(l.Rule) && tighter.Rule.Length() >= l.Rule.Length()
 		}
 		if !slices.ContainsFunc(inForce, hides) {
 			inForce = append(inForce, l)
@@ -157,7 +157,7 @@ func (set *Settings) AbovePlan(k *state.APIKey, a Account) bool {
 	if p.own.Window == 0 || p.capped {
 		return false
 	}
-	return moreGenerous(p.own, p.policy.Rule) || capacityOf(p.own) > p.policy.capacity()
+	return moreGenerous(p.own, p.policy.Rule) || CapacityOf(p.own) > p.policy.capacity()
 }
 
 // countVerdicts adds the verdicts to the metrics. The limits of a key, its ceiling and its makers come first and have

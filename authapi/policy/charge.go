@@ -110,7 +110,7 @@ func (p *Policy) CheckCharge(routes []route.Route) error {
 	case p.HoldPerKiB > 0 && !p.awaitsAnswers():
 		return errors.New("hold_per_kib is an advance on the cost that a response states, so it needs token_prices, cost_header or cost_fields")
 	case p.Rule.Limit > 0 && p.Hold > 0 && Never(p.Rule, p.Hold):
-		return fmt.Errorf("hold is %d and the policy admits at most %d at once, so no request could pass", p.Hold, capacityOf(p.Rule))
+		return fmt.Errorf("hold is %d and the policy admits at most %d at once, so no request could pass", p.Hold, CapacityOf(p.Rule))
 	}
 	return p.checkUpstreams(routes)
 }

@@ -627,15 +627,15 @@ func CheckPolicies(limits LimitConfig, routes []route.Route) error {
 	return err
 }
 
-// capacityOf returns the most units that a bucket with this rule can have left, and so the highest cost that can pass.
-func capacityOf(r limiter.Rule) int64 {
+// CapacityOf returns the most units that a bucket with this rule can have left, and so the highest cost that can pass.
+func CapacityOf(r limiter.Rule) int64 {
 	if r.Algorithm == limiter.TokenBucket && r.Limit > 0 {
 		return r.Burst
 	}
 	return r.Limit
 }
 
-func (p *Limit) capacity() int64 { return capacityOf(p.Rule) }
+func (p *Limit) capacity() int64 { return CapacityOf(p.Rule) }
 
 // moreGenerous reports whether a admits more than b in the long run. It cross-multiplies in 128 bits.
 func moreGenerous(a, b limiter.Rule) bool {

@@ -60,7 +60,7 @@ func (p *Policy) checkPrice(row *price.Row) error {
 	rule := withLimit(p.Rule, highest)
 	needed := max(row.Hold, compiled.CostOr(0))
 	if len(row.Tags) == 0 && highest > 0 && Never(rule, needed) {
-		return fmt.Errorf("needs %d units and the policy admits at most %d at once, so no request could pass", needed, capacityOf(rule))
+		return fmt.Errorf("needs %d units and the policy admits at most %d at once, so no request could pass", needed, CapacityOf(rule))
 	}
 	return nil
 }

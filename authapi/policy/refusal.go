@@ -26,7 +26,7 @@ func limitExceeded(policy, detail string, retryAfter int64) *web.Problem {
 }
 
 // Never reports whether r refuses this cost however long the client waits. Such a refusal names no time to come back.
-func Never(r limiter.Rule, cost int64) bool { return max(cost, 1) > capacityOf(r) }
+func Never(r limiter.Rule, cost int64) bool { return max(cost, 1) > CapacityOf(r) }
 
 // permanentRefusal returns the position of the first policy that has refused the request and always will, or -1.
 func (d *Decision) permanentRefusal() int {

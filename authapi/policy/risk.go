@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"sluice/authapi/policy/route"
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -134,9 +135,5 @@ func NameRoutes(routes []string, most int) string {
 	if len(routes) == 1 {
 		return "the route " + routes[0]
 	}
-	text := "the routes " + strings.Join(routes[:min(len(routes), most)], ", ")
-	if len(routes) > most {
-		text += fmt.Sprintf(" and %d more", len(routes)-most)
-	}
-	return text
+	return "the routes " + web.NameSome(routes, most)
 }

@@ -37,7 +37,7 @@ func (u Unspent) TryTake(charges []limiter.Charge, verdicts []limiter.Verdict) (
 
 // Peek implements [Limits].
 func (Unspent) Peek(c limiter.Charge) limiter.Verdict {
-	v := limiter.Verdict{Outcome: limiter.Admitted, Limit: c.Rule.Limit, Remaining: capacityOf(c.Rule)}
+	v := limiter.Verdict{Outcome: limiter.Admitted, Limit: c.Rule.Limit, Remaining: CapacityOf(c.Rule)}
 	switch {
 	case c.Rule.Algorithm == limiter.Balance, !Never(c.Rule, c.Cost):
 	case c.Rule.Algorithm == limiter.Slots:

@@ -49,7 +49,7 @@ func (p *Limit) escapesBasicAt(r *route.Route, policies []Policy) bool {
 
 // hiddenBy reports whether basic admits less than p, both at once and over time. A limit of 0 is meant to refuse everything.
 func (p *Limit) hiddenBy(basic limiter.Rule) bool {
-	if basic.Limit <= 0 || capacityOf(basic) > p.capacity() {
+	if basic.Limit <= 0 || CapacityOf(basic) > p.capacity() {
 		return false
 	}
 	if p.Rule.Algorithm == limiter.TokenBucket { // its window only states a rate
@@ -152,7 +152,7 @@ func ReplacedRate(before, after Subject) (replaced limiter.Rule, ok bool) {
 	kept := slices.ContainsFunc(after.Buckets, func(b SubjectBucket) bool {
 		return !b.Managing && b.Bucket == before.Buckets[0].Bucket
 	})
-	return was, !kept && is.Length() > was.Length() && capacityOf(is) > capacityOf(was)
+	return was, !kept && is.Length() > was.Length() && CapacityOf(is) > CapacityOf(was)
 }
 
 // countsRequests reports whether a bucket is enforced at routes, and has the same units as the basic limit.

@@ -77,7 +77,7 @@ func (c *Client) proposePrepared(ctx context.Context, p preparation, cmd state.C
 	case err != nil:
 		return state.Result{}, err
 	case !changes:
-		return result, refusalOf(result)
+		return result, result.Err()
 	}
 	if err := c.raiseLevel(ctx, p.level); err != nil {
 		return state.Result{}, err

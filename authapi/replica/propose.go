@@ -52,14 +52,7 @@ func (c *Client) Propose(ctx context.Context, cmd state.Command) (state.Result, 
 	if applied != nil && res.Refused == "" && res.Replay == nil {
 		applied()
 	}
-	return res, refusalOf(res)
-}
-
-func refusalOf(res state.Result) error {
-	if res.Refused != "" {
-		return &state.Refusal{Code: res.Refused}
-	}
-	return nil
+	return res, res.Err()
 }
 
 func unknown(err error) bool {
@@ -68,8 +61,8 @@ func unknown(err error) bool {
 
 // RefusedWith reports whether err is a refusal with this code.
 func RefusedWith(err error, code string) bool {
-	var r *state.Refusal
-	return errors.As(err, &r) && r.Code == code
+	r, ok := errors.AsType[*state.Refusal](err)
+	return ok && r.Code == code
 }
 
 // MaxResets is how many buckets one command resets.

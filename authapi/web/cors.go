@@ -86,22 +86,13 @@ func (x *CORS) allowedHeaders(asked [][]byte) []byte {
 	for _, line := range asked {
 		for name := range bytes.SplitSeq(line, []byte{','}) {
 			name = TrimSpace(name)
-			if lower := strings.ToLower(string(name)); isHeaderName(name) && !listed[lower] {
+			if lower := strings.ToLower(string(name)); IsHeaderName(name) && !listed[lower] {
 				listed[lower] = true
 				allowed = append(append(allowed, ", "...), name...)
 			}
 		}
 	}
 	return allowed
-}
-
-func isHeaderName(b []byte) bool {
-	for _, ch := range b {
-		if !IsTokenChar(ch) {
-			return false
-		}
-	}
-	return len(b) > 0
 }
 
 // NewApplicationCORS returns the rules for an application behind the gateway, never nil. methods replaces the API's methods

@@ -8,11 +8,13 @@ import (
 // OnLoopback reports whether a URL names this machine, as the public URL of a development cluster does.
 func OnLoopback(text string) bool {
 	u, err := url.Parse(text)
-	if err != nil {
-		return false
-	}
-	ip, _ := netip.ParseAddr(u.Hostname()) // the zero address is not loopback
-	return ip.IsLoopback() || u.Hostname() == "localhost"
+	return err == nil && LoopbackHost(u.Hostname())
+}
+
+// LoopbackHost reports whether a host is this machine.
+func LoopbackHost(host string) bool {
+	ip, _ := netip.ParseAddr(host) // the zero address is not loopback
+	return ip.IsLoopback() || host == "localhost"
 }
 
 // SameButLoopbackPort reports whether two URLs are equal, or are on loopback and differ only in their port. The ports of a

@@ -1,6 +1,10 @@
 package web
 
-import "bytes"
+import (
+	"bytes"
+	"fmt"
+	"strings"
+)
 
 // TrimSpace removes spaces and tabs from both ends of b.
 func TrimSpace(b []byte) []byte {
@@ -30,6 +34,24 @@ func IsToken(b []byte) bool {
 		}
 	}
 	return true
+}
+
+// NameSome returns a text such as "a, b and 2 more", with at most so many names.
+func NameSome(names []string, most int) string {
+	if len(names) <= most {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+}
+
+// IsHeaderName reports whether b is a token of HTTP, as methods and the names of headers must be.
+func IsHeaderName(b []byte) bool {
+	for _, ch := range b {
+		if !IsTokenChar(ch) {
+			return false
+		}
+	}
+	return len(b) > 0
 }
 
 // PlainHost reports whether b has only the characters of a host name or address and a port. b may be empty, as in HTTP/1.0.

@@ -37,8 +37,7 @@ func (a *Server) contents(w http.ResponseWriter, r *http.Request) error {
 
 // backup streams a backup. An error after the first byte cuts the answer off, which the file's own checksum shows as well.
 func (a *Server) backup(w http.ResponseWriter, r *http.Request) error {
-	begun := false
-	err := func() error {
+	return a.download(w, r, "backup", "backup", func(out *patientWriter) error {
 		recipients, stale, err := a.backupOptions(r)
 		if err != nil {
 			return err
@@ -55,20 +54,29 @@ func (a *Server) backup(w http.ResponseWriter, r *http.Request) error {
 			}
 		}
 		a.auditDownload(r, membership.OperatorEvent("cluster.backed_up", a.cfg.Self, a.cfg.Clock(), "encrypted", strconv.FormatBool(len(recipients) > 0)))
-		w.Header().Set("Content-Type", "application/octet-stream")
-		w.Header().Set("Cache-Control", "no-store")
-		w.Header().Set("X-Content-Type-Options", "nosniff")
-		out := &patientWriter{w: w, control: http.NewResponseController(w), ctx: r.Context(), begun: &begun}
+		setDownloadHeaders(w, "application/octet-stream")
 		header, err := a.cfg.Backups.WriteBackup(r.Context(), out, recipients)
 		if err == nil {
 			a.cfg.Log.Info("backup streamed", "component", "backup", "index", header.Index, "bytes", out.bytes, "encrypted", len(recipients) > 0)
 		}
 		return err
-	}()
+	})
+}
+
+func setDownloadHeaders(w http.ResponseWriter, contentType string) {
+	w.Header().Set("Content-Type", contentType)
+	w.Header().Set("Cache-Control", "no-store")
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+}
+
+// download runs write. If write fails after the first byte, download cuts the response off. what and component are for the log.
+func (a *Server) download(w http.ResponseWriter, r *http.Request, what, component string, write func(*patientWriter) error) error {
+	out := &patientWriter{w: w, control: http.NewResponseController(w), ctx: r.Context()}
+	err := write(out)
 	switch {
 	case err == nil:
-	case begun:
-		a.cfg.Log.Warn("backup cut off", "component", "backup", "error", err)
+	case out.begun:
+		a.cfg.Log.Warn(what+" cut off", "component", component, "error", err)
 		panic(http.ErrAbortHandler) // the client must not take what it has for all of it
 	default:
 		w.Header().Del("Content-Type")
@@ -117,7 +125,7 @@ type patientWriter struct {
 	w       io.Writer
 	control *http.ResponseController
 	ctx     context.Context
-	begun   *bool
+	begun   bool
 	bytes   int64
 }
 
@@ -128,7 +136,7 @@ func (p *patientWriter) Write(data []byte) (int, error) {
 	if err := p.control.SetWriteDeadline(time.Now().Add(backupStall)); err != nil {
 		return 0, err
 	}
-	*p.begun = true
+	p.begun = true
 	n, err := p.w.Write(data)
 	p.bytes += int64(n)
 	return n, err

@@ -31,8 +31,7 @@ var _ operator.Export = (*raftfsm.Moment)(nil)
 
 // export streams users, organizations, members and keys as of one moment.
 func (a *Server) export(w http.ResponseWriter, r *http.Request) error {
-	begun := false
-	err := func() error {
+	return a.download(w, r, "export", "admin", func(patient *patientWriter) error {
 		done, err := a.cfg.Backups.BeginBackup()
 		if err != nil {
 			return err
@@ -47,21 +46,10 @@ func (a *Server) export(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 		defer m.Close()
-		w.Header().Set("Content-Type", "application/x-ndjson")
-		w.Header().Set("Cache-Control", "no-store")
-		w.Header().Set("X-Content-Type-Options", "nosniff")
-		out := bufio.NewWriterSize(&patientWriter{w: w, control: http.NewResponseController(w), ctx: r.Context(), begun: &begun}, 64<<10)
+		setDownloadHeaders(w, "application/x-ndjson")
+		out := bufio.NewWriterSize(patient, 64<<10)
 		return errors.Join(operator.WriteExport(out, m), out.Flush())
-	}()
-	switch {
-	case err == nil:
-	case begun:
-		a.cfg.Log.Warn("export cut off", "component", "admin", "error", err)
-		panic(http.ErrAbortHandler)
-	default:
-		w.Header().Del("Content-Type")
-	}
-	return err
+	})
 }
 
 // importLines imports NDJSON. The query takes dry_run, and first_line for the line numbers in mistakes.

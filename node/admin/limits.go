@@ -339,6 +339,5 @@ func resetProblem(err error) error {
 }
 
 func unixMillis(ms int64) *time.Time {
-	t := time.UnixMilli(ms).UTC()
-	return &t
+	return new(time.UnixMilli(ms).UTC())
 }

@@ -14,20 +14,16 @@ import (
 // because earlier releases started with such a configuration.
 func (c Config) CheckCosts() error {
 	v := validator{c: &c}
-	if v.costs(); len(v.problems) > 0 {
-		return &ConfigError{Mistakes: v.problems}
-	}
-	return nil
+	v.costs()
+	return errorOf(v.problems)
 }
 
 // CheckPlans returns a *ConfigError if a plan has no limit. It is not part of Validate: earlier releases started with such a plan
 // and gave it a limit of 0, and all nodes must agree on a limit.
 func (c Config) CheckPlans() error {
 	v := validator{c: &c}
-	if v.planLimits(); len(v.problems) > 0 {
-		return &ConfigError{Mistakes: v.problems}
-	}
-	return nil
+	v.planLimits()
+	return errorOf(v.problems)
 }
 
 func (v *validator) planLimits() {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/web"
 	"sluice/node/adminapi"
 	"sluice/node/base/finding"
 	"sluice/node/base/tomlfile"
@@ -137,11 +138,7 @@ func (in *Inputs) undoneFindings() []Finding {
 	if undone == nil {
 		return nil
 	}
-	const most = 5
-	names := strings.Join(undone[:min(len(undone), most)], ", ")
-	if len(undone) > most {
-		names += fmt.Sprintf(" and %d more", len(undone)-most)
-	}
+	names := web.NameSome(undone, 5)
 	return []Finding{finding.New(undone[0],
 		fmt.Sprintf("Your copy is from version %d, and version %d is in force. It undoes the later change of %s.", in.Copy.Version, in.Copy.Newest, names),
 		"To keep that change, run `sluice settings show` again, and repeat your edit there.")}

@@ -171,11 +171,6 @@ func (c Config) readSettings(source, text string, kept, templates bool) (live Li
 		}
 	}
 
-	// A value that could not be read has left its default behind, which says nothing about the document.
-	unreadable := make(map[string]bool, len(set.Problems()))
-	for _, m := range set.Problems() {
-		unreadable[m.Key] = true
-	}
 	v := validator{c: &next, kept: kept}
 	v.limits()
 	if !kept && slices.Contains(sections, "plans") {
@@ -196,14 +191,8 @@ func (c Config) readSettings(source, text string, kept, templates bool) (live Li
 		v.build()
 		v.costs()
 	}
-	problems = set.Problems()
-	for _, m := range v.problems {
-		if !unreadable[m.Key] {
-			problems = append(problems, m)
-		}
-	}
 	live.Config, live.Sections = next, sections
-	return live, problems
+	return live, addUnrelated(set.Problems(), v.problems)
 }
 
 // forSettings returns a copy to which settings can be applied without changing c.
@@ -226,10 +215,7 @@ func has(document map[string]any, key string) bool {
 	if !ok || !nested {
 		return ok
 	}
-	inner, ok := value.(map[string]any)
-	if !ok {
-		return false
-	}
+	inner, _ := value.(map[string]any)
 	_, ok = inner[name]
 	return ok
 }

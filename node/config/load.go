@@ -42,17 +42,7 @@ func Load(path string, environ []string) (Config, error) {
 	if err := cfg.resolve(path); err != nil {
 		return Config{}, err
 	}
-	// A value that could not be read has left its default behind, which says nothing about the file.
-	unreadable := make(map[string]bool, len(problems))
-	for _, m := range problems {
-		unreadable[m.Key] = true
-	}
-	for _, m := range cfg.problems() {
-		if !unreadable[m.Key] {
-			problems = append(problems, m)
-		}
-	}
-	if len(problems) > 0 {
+	if problems = addUnrelated(problems, cfg.problems()); len(problems) > 0 {
 		slices.SortStableFunc(problems, func(a, b tomlfile.Problem) int {
 			return cmp.Or(cmp.Compare(a.Line, b.Line), cmp.Compare(a.Column, b.Column), cmp.Compare(a.Source, b.Source))
 		})
@@ -64,12 +54,9 @@ func Load(path string, environ []string) (Config, error) {
 // LoadUnchecked is Load for commands that only need to find the node. It checks only the names and types of settings. It does not
 // read secrets, which may be available to the node alone.
 func LoadUnchecked(path string, environ []string) (Config, error) {
-	cfg, problems, err := readConfig(path, environ)
+	cfg, err := readUnchecked(path, environ)
 	if err != nil {
 		return Config{}, err
-	}
-	if problems = withoutServiceLinks(problems); len(problems) > 0 {
-		return Config{}, &ConfigError{Mistakes: problems}
 	}
 	return cfg, cfg.resolve(path)
 }
@@ -340,8 +327,11 @@ func (c *Config) override(environ []string) []tomlfile.Problem {
 }
 
 // DefaultsWith returns the default configuration with the environment's overrides. The result is incomplete and not validated.
-func DefaultsWith(environ []string) (Config, error) {
-	cfg, problems, err := readConfig("", environ)
+func DefaultsWith(environ []string) (Config, error) { return readUnchecked("", environ) }
+
+// readUnchecked is readConfig with the problems as an error.
+func readUnchecked(path string, environ []string) (Config, error) {
+	cfg, problems, err := readConfig(path, environ)
 	if err != nil {
 		return Config{}, err
 	}

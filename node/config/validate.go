@@ -17,10 +17,25 @@ import (
 
 // Validate returns a *ConfigError with every problem, or nil. It reads the secrets, keys and certificates that c names.
 func (c Config) Validate() error {
-	if m := c.problems(); len(m) > 0 {
-		return &ConfigError{Mistakes: m}
+	return errorOf(c.problems())
+}
+
+// errorOf returns a *ConfigError with the problems, or nil if there are none.
+func errorOf(problems []tomlfile.Problem) error {
+	if len(problems) == 0 {
+		return nil
 	}
-	return nil
+	return &ConfigError{Mistakes: problems}
+}
+
+// addUnrelated adds more to the problems of reading, except for the settings that could not be read. Such a setting has kept its default,
+// which says nothing about the text.
+func addUnrelated(reading, more []tomlfile.Problem) []tomlfile.Problem {
+	unreadable := make(map[string]bool, len(reading))
+	for _, m := range reading {
+		unreadable[m.Key] = true
+	}
+	return append(reading, slices.DeleteFunc(more, func(m tomlfile.Problem) bool { return unreadable[m.Key] })...)
 }
 
 func (c *Config) problems() []tomlfile.Problem {

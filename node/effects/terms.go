@@ -259,14 +259,7 @@ func (c *comparison) limitChange(old, now *policy.Spending) []remarked {
 // admitsMore reports whether a admits more than b, at once or in the long run.
 func admitsMore(a, b limiter.Rule) bool {
 	rate := func(r limiter.Rule) float64 { return float64(r.Limit) / float64(max(r.Length(), 1)) }
-	return rate(a) > rate(b) || capacity(a) > capacity(b)
-}
-
-func capacity(r limiter.Rule) int64 {
-	if r.Algorithm == limiter.TokenBucket && r.Limit > 0 {
-		return r.Burst
-	}
-	return r.Limit
+	return rate(a) > rate(b) || policy.CapacityOf(a) > policy.CapacityOf(b)
 }
 
 // countsTogether reports whether a gives one counter to all requests that have one counter under b.

@@ -127,11 +127,7 @@ func (ms *Membership) AskRemoval(ctx context.Context, req RemoveRequest) error {
 func (ms *Membership) serveRemove(ctx context.Context, caller string, req RemoveRequest) error {
 	ms.votes.Lock()
 	defer ms.votes.Unlock()
-	k := ms.cfg.Replica.Running()
-	if k == nil || !k.Leads() {
-		return peer.ErrNotLeader
-	}
-	servers, err := k.Servers()
+	k, servers, err := ms.leading()
 	if err != nil {
 		return err
 	}
@@ -146,12 +142,7 @@ func (ms *Membership) serveRemove(ctx context.Context, caller string, req Remove
 		return err
 	}
 	if req.NodeID == ms.self {
-		try, cancel := context.WithTimeout(ctx, 5*time.Second)
-		defer cancel()
-		if err := ms.TransferLeadership(try, "", peer.SpaceLow); err != nil {
-			return fmt.Errorf("%w: %w", state.ErrUnavailable, err)
-		}
-		return peer.ErrNotLeader
+		return ms.stepDown(ctx)
 	}
 	ctx, cancel := finishing(ctx)
 	defer cancel()
@@ -198,6 +189,26 @@ func (ms *Membership) mayRemove(ctx context.Context, servers []datadir.Member, t
 			len(rest), alive, strings.Join(down, ", "), need)}
 	}
 	return nil
+}
+
+// leading returns this node's Raft and the members, or peer.ErrNotLeader.
+func (ms *Membership) leading() (*consensus.Raft, []datadir.Member, error) {
+	k := ms.cfg.Replica.Running()
+	if k == nil || !k.Leads() {
+		return nil, nil, peer.ErrNotLeader
+	}
+	servers, err := k.Servers()
+	return k, servers, err
+}
+
+// stepDown hands the leadership over before a change of this node. It then returns peer.ErrNotLeader, so that the caller asks the next leader.
+func (ms *Membership) stepDown(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	if err := ms.TransferLeadership(ctx, "", peer.SpaceLow); err != nil {
+		return fmt.Errorf("%w: %w", state.ErrUnavailable, err)
+	}
+	return peer.ErrNotLeader
 }
 
 // serveTransfer transfers leadership, as the leader.

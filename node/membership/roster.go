@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -191,13 +192,7 @@ func (ll *leaderLoop) raiseHorizon(ctx context.Context, background *sync.WaitGro
 // propose applies one of the leader's own commands.
 func (ll *leaderLoop) propose(ctx context.Context, cmd state.Command) error {
 	result, err := ll.k.ProposeHere(ctx, ll.now(), cmd)
-	if err != nil {
-		return err
-	}
-	if result.Refused != "" {
-		return &state.Refusal{Code: result.Refused}
-	}
-	return nil
+	return cmp.Or(err, result.Err())
 }
 
 // keepNodes marks nodes that the configuration no longer has.

@@ -87,11 +87,7 @@ func (ms *Membership) serveStop(ctx context.Context, caller string, req stopRequ
 	}
 	ms.votes.Lock()
 	defer ms.votes.Unlock()
-	k := ms.cfg.Replica.Running()
-	if k == nil || !k.Leads() {
-		return peer.ErrNotLeader
-	}
-	servers, err := k.Servers()
+	k, servers, err := ms.leading()
 	if err != nil {
 		return err
 	}

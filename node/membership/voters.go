@@ -16,7 +16,6 @@ import (
 	"sluice/node/cluster/peer"
 	"sluice/node/config"
 	"sluice/node/datadir"
-	"sluice/raftfsm/state"
 )
 
 // pathVote is the call that promotes or demotes a member.
@@ -96,11 +95,7 @@ func votersOf(servers []datadir.Member) (count int) {
 func (ms *Membership) serveVote(ctx context.Context, _ string, req voteRequest) error {
 	ms.votes.Lock()
 	defer ms.votes.Unlock()
-	k := ms.cfg.Replica.Running()
-	if k == nil || !k.Leads() {
-		return peer.ErrNotLeader
-	}
-	servers, err := k.Servers()
+	k, servers, err := ms.leading()
 	if err != nil {
 		return err
 	}
@@ -123,12 +118,7 @@ func (ms *Membership) serveVote(ctx context.Context, _ string, req voteRequest) 
 			return err
 		}
 		if target.ID == ms.self {
-			try, cancel := context.WithTimeout(ctx, 5*time.Second)
-			defer cancel()
-			if err := ms.TransferLeadership(try, "", peer.SpaceLow); err != nil {
-				return fmt.Errorf("%w: %w", state.ErrUnavailable, err)
-			}
-			return peer.ErrNotLeader
+			return ms.stepDown(ctx)
 		}
 	}
 	ctx, cancel := finishing(ctx)

@@ -28,12 +28,8 @@ func checkRevocation(key, value []byte) error {
 }
 
 // Revocation returns the record of a key's revocation, or nil.
-func (v *View) Revocation(organizationID, keyID string) (revocation *state.Revocation, err error) {
-	err = v.read(func(r Reading) error {
-		revocation, err = find[state.Revocation](r, RevocationKey(organizationID, keyID))
-		return err
-	})
-	return revocation, err
+func (v *View) Revocation(organizationID, keyID string) (*state.Revocation, error) {
+	return one[state.Revocation](v, RevocationKey(organizationID, keyID))
 }
 
 // Revocations lists the records of an organization's revocations, by the key's id, after the id `after` ("" for the first page).

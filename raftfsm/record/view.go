@@ -1,6 +1,7 @@
 package record
 
 import (
+	"math"
 	"sync/atomic"
 
 	"sluice/raftfsm/state"
@@ -87,13 +88,19 @@ func (v *View) Users(after string, limit int) ([]state.User, error) {
 }
 
 // listAfter reads the records under a prefix, by id, after the id `after`.
-func listAfter[T any](v *View, prefix Kind, after string, limit int) (entities []T, err error) {
+func listAfter[T any](v *View, prefix Kind, after string, limit int) ([]T, error) {
+	return listIndexed[T](v, prefix.Prefix(), prefix.Key(after), limit, prefix.Key)
+}
+
+// listIndexed walks the keys under prefix that follow after, and reads up to limit records. key returns the place of the record for
+// the rest of such a key.
+func listIndexed[T any](v *View, prefix, after []byte, limit int, key func(id string) []byte) (entities []T, err error) {
 	if limit <= 0 {
 		return nil, nil
 	}
 	err = v.read(func(r Reading) error {
-		return each(r, prefix.Prefix(), prefix.Key(after), func(id string) (bool, error) {
-			entity, err := find[T](r, prefix.Key(id))
+		return each(r, prefix, after, func(id string) (bool, error) {
+			entity, err := find[T](r, key(id))
 			if err == nil && entity != nil {
 				entities = append(entities, *entity)
 			}
@@ -178,18 +185,9 @@ func (v *View) Membership(organizationID, userID string) (*state.Membership, err
 }
 
 // MembershipsOf lists a user's memberships, by organization id.
-func (v *View) MembershipsOf(userID string) (members []state.Membership, err error) {
+func (v *View) MembershipsOf(userID string) ([]state.Membership, error) {
 	prefix := UserMember.Pair(userID, "")
-	err = v.read(func(r Reading) error {
-		return each(r, prefix, prefix, func(org string) (bool, error) {
-			member, err := find[state.Membership](r, Member.Pair(org, userID))
-			if err == nil && member != nil {
-				members = append(members, *member)
-			}
-			return true, err
-		})
-	})
-	return members, err
+	return listIndexed[state.Membership](v, prefix, prefix, math.MaxInt, func(org string) []byte { return Member.Pair(org, userID) })
 }
 
 // Session finds a session by id.
@@ -252,19 +250,6 @@ func (v *View) Answer(scope []byte) (*state.Idempotency, error) {
 }
 
 // Answers lists the records of requests with an Idempotency-Key, by scope, after a scope (nil for the first), at most limit.
-func (v *View) Answers(after []byte, limit int) (answers []state.Idempotency, err error) {
-	prefix := Idempotency.Prefix()
-	err = v.read(func(r Reading) error {
-		return each(r, prefix, Idempotency.Key(string(after)), func(scope string) (bool, error) {
-			if len(answers) >= limit {
-				return false, nil
-			}
-			answer, err := find[state.Idempotency](r, Idempotency.Key(scope))
-			if err == nil && answer != nil {
-				answers = append(answers, *answer)
-			}
-			return true, err
-		})
-	})
-	return answers, err
+func (v *View) Answers(after []byte, limit int) ([]state.Idempotency, error) {
+	return listAfter[state.Idempotency](v, Idempotency, string(after), limit)
 }

@@ -20,18 +20,6 @@ func (v *View) InvitationsOf(userID, after string, limit int) ([]state.Invitatio
 }
 
 // invitations walks the keys <index><of> 0 <id>. key returns the place of the invitation for such an id.
-func (v *View) invitations(index Kind, of, after string, limit int, key func(id string) []byte) (list []state.Invitation, err error) {
-	if limit <= 0 {
-		return nil, nil
-	}
-	err = v.read(func(r Reading) error {
-		return each(r, index.Pair(of, ""), index.Pair(of, after), func(id string) (bool, error) {
-			i, err := find[state.Invitation](r, key(id))
-			if err == nil && i != nil {
-				list = append(list, *i)
-			}
-			return len(list) < limit, err
-		})
-	})
-	return list, err
+func (v *View) invitations(index Kind, of, after string, limit int, key func(id string) []byte) ([]state.Invitation, error) {
+	return listIndexed[state.Invitation](v, index.Pair(of, ""), index.Pair(of, after), limit, key)
 }

@@ -3,21 +3,9 @@ package record
 import "sluice/raftfsm/state"
 
 // MembersOf lists an organization's memberships, by user id, after the user id `after` ("" for the first page).
-func (v *View) MembersOf(organizationID, after string, limit int) (list []state.Membership, err error) {
-	if limit <= 0 {
-		return nil, nil
-	}
-	prefix := Member.Pair(organizationID, "")
-	err = v.read(func(r Reading) error {
-		return each(r, prefix, Member.Pair(organizationID, after), func(user string) (bool, error) {
-			m, err := find[state.Membership](r, Member.Pair(organizationID, user))
-			if err == nil && m != nil {
-				list = append(list, *m)
-			}
-			return len(list) < limit, err
-		})
-	})
-	return list, err
+func (v *View) MembersOf(organizationID, after string, limit int) ([]state.Membership, error) {
+	key := func(user string) []byte { return Member.Pair(organizationID, user) }
+	return listIndexed[state.Membership](v, key(""), key(after), limit, key)
 }
 
 // TokenAuth returns everything needed to authenticate an access token, or nil if the session is unknown. An empty

@@ -167,13 +167,7 @@ func endOne(b *batch.Batch, s *state.Session, at int64, reason string) {
 
 // openIDs lists the ids of a user's sessions that have not ended, expired ones too, ascending.
 func openIDs(b *batch.Batch, user string) []string {
-	prefix := record.UserSession.Pair(user, "")
-	records := b.Scan(prefix, prefix, maxSessions+1)
-	ids := make([]string, 0, len(records))
-	for _, r := range records {
-		ids = append(ids, string(r.Key[len(prefix):]))
-	}
-	return ids
+	return idsUnder(b, record.UserSession.Pair(user, ""), maxSessions+1)
 }
 
 // openSessions loads the sessions of openIDs.

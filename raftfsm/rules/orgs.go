@@ -73,13 +73,7 @@ func isFull(b *batch.Batch, org string) bool {
 
 // membershipsOf lists the organizations of a user, up to one more than there can be.
 func membershipsOf(b *batch.Batch, user string) []string {
-	prefix := record.UserMember.Pair(user, "")
-	records := b.Scan(prefix, prefix, maxMemberships+1)
-	orgs := make([]string, 0, len(records))
-	for _, r := range records {
-		orgs = append(orgs, string(r.Key[len(prefix):]))
-	}
-	return orgs
+	return idsUnder(b, record.UserMember.Pair(user, ""), maxMemberships+1)
 }
 
 // otherOwner reports whether a different user owns an organization and can act. A disabled owner does not count: an

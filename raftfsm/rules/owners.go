@@ -77,12 +77,8 @@ func ownerExists(b *batch.Batch, o *state.Owner) bool {
 }
 
 // ownerKeys returns the ids of an owner's first keys that are not marked as revoked.
-func ownerKeys(b *batch.Batch, o *state.Owner, limit int) (ids []string) {
-	prefix := record.OwnerKeyOf(o.OrganizationID, o.ID, "")
-	for _, r := range b.Scan(prefix, prefix, limit) {
-		ids = append(ids, string(r.Key[len(prefix):]))
-	}
-	return ids
+func ownerKeys(b *batch.Batch, o *state.Owner, limit int) []string {
+	return idsUnder(b, record.OwnerKeyOf(o.OrganizationID, o.ID, ""), limit)
 }
 
 // updateOwner writes nothing before it refuses, because importOwners goes on with the next row.

@@ -65,12 +65,8 @@ func unendedKey(b *batch.Batch, id string) *state.APIKey {
 }
 
 // undoableKeys returns the ids of an owner's first keys whose revocation can be undone.
-func undoableKeys(b *batch.Batch, org, owner string, limit int) (ids []string) {
-	prefix := record.UndoableKey(org, owner, "")
-	for _, r := range b.Scan(prefix, prefix, limit) {
-		ids = append(ids, string(r.Key[len(prefix):]))
-	}
-	return ids
+func undoableKeys(b *batch.Batch, org, owner string, limit int) []string {
+	return idsUnder(b, record.UndoableKey(org, owner, ""), limit)
 }
 
 // recoveries returns the present value of state.Revocation.Recoveries.

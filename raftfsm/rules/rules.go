@@ -27,7 +27,10 @@
 // Most tests of the rules are in package raftfsm (rules*_test.go), where they also pass through restarts and snapshots.
 package rules
 
-import "sluice/raftfsm/state"
+import (
+	"sluice/raftfsm/batch"
+	"sluice/raftfsm/state"
+)
 
 // Bounds that keep every record and every command's work small whatever a proposer sends. They are part of the rules:
 // changing one makes replicas differ, unless it comes with a new command type.
@@ -62,6 +65,14 @@ func validScopes(scopes []string) bool {
 		}
 	}
 	return true
+}
+
+// idsUnder returns what follows prefix in the first keys of an index, ascending.
+func idsUnder(b *batch.Batch, prefix []byte, limit int) (ids []string) {
+	for _, r := range b.Scan(prefix, prefix, limit) {
+		ids = append(ids, string(r.Key[len(prefix):]))
+	}
+	return ids
 }
 
 // clip shortens text to size bytes. Text on which no decision depends is shortened instead of refused.

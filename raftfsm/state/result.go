@@ -88,6 +88,14 @@ type Result struct {
 // Refusal is a Result.Refused as an error.
 type Refusal struct{ Code string }
 
+// Err returns a *Refusal if the command was refused, and otherwise nil.
+func (r Result) Err() error {
+	if r.Refused == "" {
+		return nil
+	}
+	return &Refusal{Code: r.Refused}
+}
+
 func (r *Refusal) Error() string { return "refused: " + r.Code }
 
 // The errors of a change that got no result. The public API answers each of them with 503.

@@ -178,7 +178,7 @@ func CheckRedirectURI(uri string, secure bool) error {
 	case u.Scheme == "https" && u.Host != "":
 		return nil
 	case u.Scheme == "http" && u.Host != "":
-		if secure && !isLoopback(u.Hostname()) {
+		if secure && !web.LoopbackHost(u.Hostname()) {
 			return errors.New("want https: tokens would cross the network in the clear")
 		}
 		return nil

@@ -10,7 +10,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"net/netip"
 	"net/url"
 	"slices"
 	"sync/atomic"
@@ -214,16 +213,10 @@ func checkEndpoint(endpoint, issuerURL string) error {
 		return errors.New("is not a valid endpoint URL")
 	}
 	own, err := url.Parse(issuerURL)
-	if u.Scheme != "https" && (u.Scheme != "http" || err != nil || own.Scheme != "http" || !isLoopback(u.Hostname())) {
+	if u.Scheme != "https" && (u.Scheme != "http" || err != nil || own.Scheme != "http" || !web.LoopbackHost(u.Hostname())) {
 		return errors.New("is not https")
 	}
 	return nil
-}
-
-// isLoopback reports whether a host is this machine.
-func isLoopback(host string) bool {
-	ip, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && ip.IsLoopback()
 }
 
 // config returns the OAuth client configuration for the provider.

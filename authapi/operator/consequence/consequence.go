@@ -10,7 +10,6 @@ package consequence
 import (
 	"fmt"
 	"math"
-	"strings"
 	"sync"
 	"time"
 
@@ -18,6 +17,7 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
 	"sluice/authapi/replica"
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -124,15 +124,7 @@ func (c *comparison) warn(id, format string, args ...any) {
 const maxNamed = 3
 
 // named returns a text such as "a, b, c and 2 more".
-func named(ids []string) string { return namedUpTo(ids, maxNamed) }
-
-func namedUpTo(ids []string, most int) string {
-	text := strings.Join(ids[:min(len(ids), most)], ", ")
-	if len(ids) > most {
-		text += fmt.Sprintf(" and %d more", len(ids)-most)
-	}
-	return text
-}
+func named(ids []string) string { return web.NameSome(ids, maxNamed) }
 
 // searchLeaversKeys is searchKeys from the first key, and without its bounds if Source.AllKeys is set.
 func (c *comparison) searchLeaversKeys(org string, visit func(*state.APIKey)) (complete bool) {

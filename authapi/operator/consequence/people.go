@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"sluice/authapi/account/organization"
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -68,7 +69,7 @@ func (c *comparison) warnOfKeysOf(org, userID string) {
 	if own != nil {
 		list := named(own)
 		if c.allKeys {
-			list = namedUpTo(own, maxLeaversKeys)
+			list = web.NameSome(own, maxLeaversKeys)
 		}
 		c.warn(userID, "keys that the user has created or rotated still work: %s; give each a new secret with `sluice key rotate`", list)
 	}

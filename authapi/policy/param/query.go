@@ -51,11 +51,9 @@ func resemblesParameter(key []byte, name string) bool {
 
 func escapesAreWhole(text []byte) bool {
 	for i, c := range text {
-		if c == '%' && (i+2 >= len(text) || !isHex(text[i+1]) || !isHex(text[i+2])) {
+		if c == '%' && (i+2 >= len(text) || !web.IsHex(text[i+1]) || !web.IsHex(text[i+2])) {
 			return false
 		}
 	}
 	return true
 }
-
-func isHex(c byte) bool { return web.IsDigit(c) || 'a' <= c|0x20 && c|0x20 <= 'f' }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/web"
 	"sluice/node/adminapi"
 	"sluice/node/cluster/peer"
 	"sluice/node/cluster/problem"
@@ -338,11 +339,7 @@ func (v survey) lostShares() []cause {
 		return nil
 	}
 	slices.Sort(names)
-	names = slices.Compact(names)
-	who := strings.Join(names[:min(len(names), mostNames)], ", ")
-	if len(names) > mostNames {
-		who += fmt.Sprintf(" and %d more", len(names)-mostNames)
-	}
+	who := web.NameSome(slices.Compact(names), mostNames)
 	c := cause{
 		text:     fmt.Sprintf("%s: the cluster does not know what %s spent%s", strings.Join(parts, "; "), who, jump),
 		advice:   advice("give the lost shares back with `sluice limits restore --yes`; without --yes, it only says by how much limits can then be exceeded"),

@@ -217,8 +217,7 @@ func returnsAt(rosters []state.Roster, node string) (from int64) {
 }
 
 func unixMillis(ms int64) *time.Time {
-	t := time.UnixMilli(ms).UTC()
-	return &t
+	return new(time.UnixMilli(ms).UTC())
 }
 
 // noLeaderProblem says what this node does without a leader.

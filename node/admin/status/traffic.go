@@ -3,7 +3,6 @@ package status
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -11,6 +10,7 @@ import (
 	refused "sluice/authapi/edge/refusal"
 	"sluice/authapi/operator/explain"
 	"sluice/authapi/traffic/warning"
+	"sluice/authapi/web"
 	"sluice/node/base/logging"
 	"sluice/node/cluster/peer"
 	"sluice/node/datadir"
@@ -44,11 +44,7 @@ func (v survey) trafficWarnings() (texts []string) {
 }
 
 func warningText(kind *warning.Kind, nodes, subjects []string) string {
-	subjects, most := slices.Compact(slices.Sorted(slices.Values(subjects))), cmp.Or(kind.Named, 32)
-	named := strings.Join(subjects[:min(len(subjects), most)], ", ")
-	if len(subjects) > most {
-		named += fmt.Sprintf(" and %d more", len(subjects)-most)
-	}
+	named := web.NameSome(slices.Compact(slices.Sorted(slices.Values(subjects))), cmp.Or(kind.Named, 32))
 	return strings.NewReplacer("{nodes}", distinctNames(nodes), "{subjects}", named, "{cure}", kind.Cure).Replace(kind.Status)
 }
 

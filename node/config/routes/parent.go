@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"sluice/authapi/policy/route"
+	"sluice/authapi/web"
 	"sluice/node/base/tomlfile"
 )
 
@@ -71,7 +72,7 @@ func (r *Entry) field(name string) reflect.Value {
 	return v
 }
 
-func (r *Entry) fillName() { fill(&r.Name, strings.Trim(r.Path, "/")) }
+func (r *Entry) fillName() { web.SetDefault(&r.Name, strings.Trim(r.Path, "/")) }
 
 // inheritedNames returns the inherited settings that would mean something else if the route wrote the same value.
 func (r *Entry) inheritedNames() (names []string) {

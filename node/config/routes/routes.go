@@ -128,14 +128,6 @@ const (
 // Key returns the key of the route with index i in a configuration.
 func Key(i int) string { return fmt.Sprintf("routes[%d]", i) }
 
-// fill gives a field that is zero its default.
-func fill[T comparable](field *T, value T) {
-	var zero T
-	if *field == zero {
-		*field = value
-	}
-}
-
 // FillTimeouts is Fill for the timeouts, which depend on whether a policy reads costs at the route. Live settings can change that
 // for a route of the node's file, so it replaces an earlier default.
 func (r *Entry) FillTimeouts(key string, origins *tomlfile.Origins, readsCosts bool) {
@@ -152,17 +144,17 @@ func (r *Entry) FillTimeouts(key string, origins *tomlfile.Origins, readsCosts b
 
 // Fill gives the other settings that the entry omits their defaults. key is the entry's place in the configuration.
 func (r *Entry) Fill(key string, origins *tomlfile.Origins) {
-	fill(&r.ConnectTimeout, defaultConnectTimeout)
-	fill(&r.MaxBodyBytes, defaultMaxBodyBytes)
-	fill(&r.MaxRequests, defaultMaxRequests)
-	fill(&r.MaxFails, defaultMaxFails)
-	fill(&r.EjectTime, defaultEjectTime)
-	fill(&r.WebSocketIdle, defaultWebSocketIdle)
-	fill(&r.MaxWebSockets, defaultMaxWebSockets)
-	fill(&r.CORS.MaxAge, tomlfile.Duration(web.DefaultCORSMaxAge))
+	web.SetDefault(&r.ConnectTimeout, defaultConnectTimeout)
+	web.SetDefault(&r.MaxBodyBytes, defaultMaxBodyBytes)
+	web.SetDefault(&r.MaxRequests, defaultMaxRequests)
+	web.SetDefault(&r.MaxFails, defaultMaxFails)
+	web.SetDefault(&r.EjectTime, defaultEjectTime)
+	web.SetDefault(&r.WebSocketIdle, defaultWebSocketIdle)
+	web.SetDefault(&r.MaxWebSockets, defaultMaxWebSockets)
+	web.SetDefault(&r.CORS.MaxAge, tomlfile.Duration(web.DefaultCORSMaxAge))
 	r.fillName()
 	if at := key + ".anonymous_limit"; (r.AnonymousLimit.Limit != 0 || origins.Named(at+".limit")) && !origins.Named(at+".window") {
-		fill(&r.AnonymousLimit.Window, tomlfile.Duration(time.Minute))
+		web.SetDefault(&r.AnonymousLimit.Window, tomlfile.Duration(time.Minute))
 	}
 	if r.Retries == 0 && !origins.Named(key+".retries") {
 		r.Retries = defaultRetries

@@ -28,6 +28,7 @@
 package departure
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -340,12 +341,9 @@ func (d *Departure) bequeathTo(ctx context.Context, lim *limiter.Limiter, heir, 
 		Leaver: d.cfg.Self, Heir: heir, List: q.List[:], Mark: q.MarkMillis, Applied: q.Applied,
 		Audit: []state.AuditEvent{membership.OperatorEvent("cluster.node_left", d.cfg.Self, now, "heir", heir, "asked_by", by)},
 	})
-	if err != nil {
+	// After a refusal, this node has usually become an heir since it wrote the list. The next list includes the inheritance.
+	if err := cmp.Or(err, result.Err()); err != nil {
 		return fmt.Errorf("commit leave: %w", err)
-	}
-	if result.Refused != "" {
-		// Usually this node became an heir after it wrote the list. The next list includes the inheritance.
-		return fmt.Errorf("commit leave: %w", &state.Refusal{Code: result.Refused})
 	}
 	return nil
 }
@@ -425,8 +423,5 @@ func (d *Departure) commit(ctx context.Context, cmd state.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
 	defer cancel()
 	result, err := d.cfg.Replica.Propose(ctx, consensus.NewRequestID(), cmd)
-	if err == nil && result.Refused != "" {
-		return &state.Refusal{Code: result.Refused}
-	}
-	return err
+	return cmp.Or(err, result.Err())
 }

@@ -141,10 +141,7 @@ func (p *Pruner) commit(ctx context.Context, c state.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
 	defer cancel()
 	result, err := p.Propose(ctx, [16]byte{}, c)
-	if err == nil && result.Refused != "" {
-		return &state.Refusal{Code: result.Refused}
-	}
-	return err
+	return cmp.Or(err, result.Err())
 }
 
 // considerIndexed adds those keys of the index to c whose quotas have nothing left. If c gets full, it returns the remaining keys.

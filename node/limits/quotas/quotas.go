@@ -2,6 +2,7 @@
 package quotas
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"time"
@@ -20,9 +21,7 @@ func Sync(ctx context.Context, self string, lim *limiter.Limiter, replica *conse
 	failing := false
 	lim.QuotaLog().Sync(ctx, func(ctx context.Context, sync []byte) {
 		result, err := replica.Propose(ctx, [16]byte{}, state.SyncQuotas{Node: self, Sync: sync})
-		if err == nil && result.Refused != "" {
-			err = &state.Refusal{Code: result.Refused}
-		}
+		err = cmp.Or(err, result.Err())
 		switch {
 		case ctx.Err() != nil:
 		case err != nil && !failing:
@@ -42,10 +41,7 @@ func Sync(ctx context.Context, self string, lim *limiter.Limiter, replica *conse
 func Report(ctx context.Context, self string, lim *limiter.Limiter, replica *consensus.Replica) {
 	lim.QuotaLog().ReportLedger(ctx, func(ctx context.Context, report []byte) error {
 		result, err := replica.Propose(ctx, [16]byte{}, state.ReportLedger{Node: self, Report: report})
-		if err == nil && result.Refused != "" {
-			return &state.Refusal{Code: result.Refused}
-		}
-		return err
+		return cmp.Or(err, result.Err())
 	})
 }
 

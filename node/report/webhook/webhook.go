@@ -9,6 +9,7 @@
 package webhook
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -105,10 +106,7 @@ func (s *Service) propose(ctx context.Context, cmd state.Command) error {
 	var id [16]byte
 	rand.Read(id[:])
 	result, err := s.cfg.Cluster.Propose(ctx, id, cmd)
-	if err == nil && result.Refused != "" {
-		err = &state.Refusal{Code: result.Refused}
-	}
-	if err != nil {
+	if err := cmp.Or(err, result.Err()); err != nil {
 		return fmt.Errorf("write to the cluster: %w", err)
 	}
 	return nil

@@ -87,6 +87,12 @@ end
 `
 )
 
+// split returns the path of the command's parent, and the command's own name.
+func (c completions) split() (parent, name string) {
+	at := strings.LastIndexByte(c.path, ' ')
+	return c.path[:max(at, 0)], c.path[at+1:]
+}
+
 // writeBash writes a function that finds the command among the words so far, and offers what may follow it; files where a
 // flag's value or an argument may be one.
 func writeBash(w io.Writer, list []completions) error {
@@ -95,10 +101,7 @@ func writeBash(w io.Writer, list []completions) error {
 	b.WriteString("    local cur=${COMP_WORDS[COMP_CWORD]} prev=${COMP_WORDS[COMP_CWORD-1]} path='' word i\n")
 	b.WriteString("    for ((i = 1; i < COMP_CWORD; i++)); do\n        word=${COMP_WORDS[i]}\n        case \"$path $word\" in\n")
 	for _, c := range list[1:] {
-		parent, name := "", c.path
-		if at := strings.LastIndexByte(c.path, ' '); at >= 0 {
-			parent, name = c.path[:at], c.path[at+1:]
-		}
+		parent, name := c.split()
 		fmt.Fprintf(&b, "            '%s %s') path='%s' ;;\n", parent, name, c.path)
 	}
 	b.WriteString("        esac\n    done\n    local words=''\n    case \"$path\" in\n")
@@ -131,10 +134,7 @@ func writeFish(w io.Writer, list []completions) error {
 	b.WriteString("# fish completion of sluice: sluice completion fish | source\n" + fishKeys)
 	b.WriteString("function __sluice_path\n    set -l path\n    for word in (commandline -opc)[2..-1]\n        switch \"$path $word\"\n")
 	for _, c := range list[1:] {
-		parent, name := "", c.path
-		if at := strings.LastIndexByte(c.path, ' '); at >= 0 {
-			parent, name = c.path[:at], c.path[at+1:]
-		}
+		parent, name := c.split()
 		fmt.Fprintf(&b, "            case '%s %s'\n                set path '%s'\n", parent, name, c.path)
 	}
 	b.WriteString("        end\n    end\n    test \"$path\" = \"$argv[1]\"\nend\n")

@@ -1,6 +1,7 @@
 package devcluster
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -80,7 +81,7 @@ func openDevCluster(dir string, nodes, port int, variables []string) (*devCluste
 	_, err := os.Stat(nodeFile(dir, 1))
 	switch {
 	case errors.Is(err, os.ErrNotExist):
-		err = c.create(orElse(nodes, defaultDevNodes), orElse(port, defaultDevPort))
+		err = c.create(cmp.Or(nodes, defaultDevNodes), cmp.Or(port, defaultDevPort))
 	case err == nil:
 		err = c.reopen(nodes)
 	}
@@ -103,13 +104,6 @@ func openDevCluster(dir string, nodes, port int, variables []string) (*devCluste
 		return nil, err
 	}
 	return c, nil
-}
-
-func orElse(n, fallback int) int {
-	if n == 0 {
-		return fallback
-	}
-	return n
 }
 
 // discard removes what create has written.
