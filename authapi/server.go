@@ -156,10 +156,8 @@ func (s *Server) Shutdown(ctx context.Context) error {
 func (s *Server) awaitHijacked(ctx context.Context) error {
 	const poll = 10 * time.Millisecond
 	for s.Edge.MarkRequests(); s.Edge.EarlierRequests() > 0; {
-		select {
-		case <-ctx.Done():
+		if !tick.Pause(ctx, poll) {
 			return ctx.Err()
-		case <-time.After(poll):
 		}
 	}
 	return nil

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"sluice/node/base/wait"
+	"sluice/authapi/base/tick"
 	"sluice/node/datadir"
 )
 
@@ -100,7 +100,7 @@ func (n *Node) serveUntilReplaced(ctx context.Context) (last, served bool) {
 		if !needed {
 			pause = min(pause, time.Until(closeAt))
 		}
-		if pause <= 0 || n.ctx.Err() != nil || !wait.Pause(ctx, pause) {
+		if pause <= 0 || n.ctx.Err() != nil || !tick.Pause(ctx, pause) {
 			n.setReady(false)
 			return last, served
 		}
@@ -144,7 +144,7 @@ func (n *Node) awaitsAnswers() bool {
 
 // reportWaiting says what a slow stop waits for, until ctx ends.
 func (n *Node) reportWaiting(ctx context.Context) {
-	for pause := n.cfg.HTTP.DrainDelay.D() + time.Second; wait.Pause(ctx, pause); pause = waitReport {
+	for pause := n.cfg.HTTP.DrainDelay.D() + time.Second; tick.Pause(ctx, pause); pause = waitReport {
 		requests, serving := n.api.Edge.EarlierRequests(), !n.unready.Load()
 		if requests > 0 {
 			n.log.Info("the stop waits for running requests",

@@ -151,9 +151,7 @@ func checkStorage(disks *consensus.Disks, noneWrites bool) check {
 func (n *Node) watchFullDisks(ctx context.Context) {
 	for {
 		n.noneWrites.Store(n.disks.Full() && !n.membership.ReachesWriter(ctx))
-		select {
-		case <-tick.Next(balancerNotice):
-		case <-ctx.Done():
+		if !tick.Wait(ctx, balancerNotice) {
 			return
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/authapi/issuer"
 	"sluice/node/cluster/peer"
 	"sluice/raftfsm/state"
@@ -56,15 +57,13 @@ func (n *Node) hasCurrentSettings() bool {
 }
 
 // awaitIssuerKeys begins to share keys with the peers, and waits for those that the node lacks. It looks at each tick.
-func (n *Node) awaitIssuerKeys(tick <-chan time.Time) {
+func (n *Node) awaitIssuerKeys(ticker <-chan time.Time) {
 	defer n.keysAwaited.Store(true)
 	ctx, cancel := context.WithTimeout(n.ctx, keysWait)
 	defer cancel()
 	n.api.Credentials.Issuers().Exchange().Start()
 	for n.awaitsKeys() {
-		select {
-		case <-tick:
-		case <-ctx.Done():
+		if !tick.Receive(ctx, ticker) {
 			return
 		}
 	}

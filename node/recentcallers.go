@@ -44,9 +44,7 @@ func (n *Node) watchCallers(ctx context.Context) {
 		}
 		cluster, node := n.api.Edge.CallerTable().Judge(reports, n.opts.clock())
 		n.callers.Store(&callerCounts{cluster, node})
-		select {
-		case <-tick.Next(judgeCallers):
-		case <-ctx.Done():
+		if !tick.Wait(ctx, judgeCallers) {
 			return
 		}
 	}

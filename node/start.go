@@ -16,6 +16,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/base/memory"
+	"sluice/authapi/base/tick"
 	"sluice/authapi/check/grpcapi"
 	"sluice/authapi/password/hashworker"
 	"sluice/authapi/replica"
@@ -501,9 +502,7 @@ func (n *Node) followState(ctx context.Context) {
 		n.rotation.Adopt()
 		n.keyring.Adopt()
 		n.membership.RefreshBook()
-		select {
-		case <-wake:
-		case <-ctx.Done():
+		if !tick.Receive(ctx, wake) {
 			return
 		}
 	}
@@ -567,14 +566,14 @@ func (n *Node) startLimiter(ctx context.Context, removed error) error {
 
 // watchReady closes ready once every check passes, and started once the node serves.
 func (n *Node) watchReady() {
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
+	ticker := time.NewTicker(20 * time.Millisecond)
+	defer ticker.Stop()
 	var said string
 	next := time.Now().Add(10 * time.Second)
 	for serving := false; ; {
 		err := n.healthError()
 		if !n.keysAwaited.Load() && (err == nil || n.hasCurrentSettings()) {
-			n.awaitIssuerKeys(tick.C)
+			n.awaitIssuerKeys(ticker.C)
 			continue
 		}
 		if !serving && (err == nil || n.cfg.ServesWithoutLeader() && n.api.Serves()) {
@@ -597,9 +596,7 @@ func (n *Node) watchReady() {
 			said, next = err.Error(), time.Now().Add(10*time.Second)
 			n.log.Info("not ready yet", "reason", said)
 		}
-		select {
-		case <-tick.C:
-		case <-n.ctx.Done():
+		if !tick.Receive(n.ctx, ticker.C) {
 			return
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"sluice/authapi/base/tick"
 )
 
 // This file lets a node that cannot fetch a key set take it from its peers. Only ages travel, so the clocks need not agree.
@@ -139,10 +141,7 @@ func (r *record) age() time.Duration {
 // follow asks the peers while this node has no set or cannot fetch, until ctx ends.
 func (ks *keySet) follow(ctx context.Context, ask AskPeers, started <-chan struct{}) {
 	wake, again := ks.failed, time.After(followPause) // the first fetch may hang
-	select {
-	case <-ctx.Done():
-	case <-started:
-	}
+	tick.Receive(ctx, started)
 	for {
 		select {
 		case <-ctx.Done():

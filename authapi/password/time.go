@@ -128,10 +128,8 @@ func (p *Hasher) Survey(ctx context.Context) {
 			p.log.Warn("the hashes of passwords could not be looked at", "error", err)
 		}
 		for next := time.Now().Add(surveyRest * time.Since(began)); ; {
-			select {
-			case <-ctx.Done():
+			if !tick.Wait(ctx, time.Second) {
 				return
-			case <-tick.Next(time.Second):
 			}
 			if time.Now().After(next) && p.failed.Swap(false) {
 				break
@@ -155,10 +153,7 @@ func (p *Hasher) surveyOnce(ctx context.Context) error {
 			p.slowest.Store(&found)
 			return nil
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(surveyPause):
-		}
+		tick.Pause(ctx, surveyPause)
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
@@ -77,11 +78,9 @@ func (c *Client) release(ctx context.Context, hold *abandonedHold) {
 		if !unknown(err) && !errors.Is(err, state.ErrUnavailable) {
 			return
 		}
-		select {
-		case <-ctx.Done():
+		if !tick.Pause(ctx, maxRetryPause) {
 			c.log.Warn("the hold of a failed call may stay until it expires", "hold", quota.FormatHoldID(hold.settlement.ID))
 			return
-		case <-time.After(maxRetryPause):
 		}
 	}
 }

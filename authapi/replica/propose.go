@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/raftfsm/state"
 )
 
@@ -30,10 +31,8 @@ func (c *Client) Propose(ctx context.Context, cmd state.Command) (state.Result, 
 	rand.Read(id[:])
 	res, err := c.cluster.Propose(ctx, id, cmd)
 	for pause := retryFirst; unknown(err); pause = min(2*pause, maxRetryPause) {
-		select {
-		case <-ctx.Done():
+		if !tick.Pause(ctx, pause) {
 			return res, state.ErrUnknown
-		case <-time.After(pause):
 		}
 		res, err = c.cluster.Propose(ctx, id, cmd)
 		if errors.Is(err, ErrNoLeader) {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/mholt/acmez/v3/acme"
 
-	"sluice/node/base/wait"
+	"sluice/authapi/base/tick"
 	"sluice/raftfsm/state"
 )
 
@@ -29,7 +29,7 @@ func (a *authority) account(ctx context.Context) (acme.Account, error) {
 	a.s.registering.Lock()
 	defer a.s.registering.Unlock()
 	pause := time.UnixMilli(a.s.record(accountName).RetryAt).Sub(a.s.cfg.Clock())
-	if pause > 0 && !wait.Pause(ctx, min(pause, keyChangePause)) {
+	if pause > 0 && !tick.Pause(ctx, min(pause, keyChangePause)) {
 		return acme.Account{}, ctx.Err()
 	}
 	var contact []string

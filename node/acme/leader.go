@@ -12,16 +12,16 @@ import (
 
 	"github.com/mholt/acmez/v3/acme"
 
+	"sluice/authapi/base/tick"
 	"sluice/node/base/logging"
-	"sluice/node/base/wait"
 	"sluice/raftfsm/state"
 )
 
 // This file is the leader's work.
 
 const (
-	// tick is how often the leader looks at the clock.
-	tick = 250 * time.Millisecond
+	// checkEvery is how often the leader looks at the clock.
+	checkEvery = 250 * time.Millisecond
 	// settle is how long a new leader waits in a cluster, so that the balancer has seen which nodes run.
 	settle = 5 * time.Second
 	// ordersAtOnce keeps many names within the authority's limit on requests. A name whose check hangs still delays no other for long.
@@ -36,14 +36,14 @@ const (
 
 // whileLeader runs work whenever this node may order. term ends when it no longer may, and ctx with the node.
 func (s *Service) whileLeader(ctx context.Context, work func(ctx, term context.Context)) {
-	for wait.Pause(ctx, tick) {
+	for tick.Pause(ctx, checkEvery) {
 		if !s.cfg.Cluster.MayOrder() {
 			continue
 		}
 		term, end := context.WithCancel(ctx)
 		var wg sync.WaitGroup
 		wg.Go(func() { work(ctx, term) })
-		for wait.Pause(ctx, tick) {
+		for tick.Pause(ctx, checkEvery) {
 			if !s.cfg.Cluster.MayOrder() {
 				break
 			}
@@ -55,7 +55,7 @@ func (s *Service) whileLeader(ctx context.Context, work func(ctx, term context.C
 
 // lead keeps all names' certificates current until term ends.
 func (s *Service) lead(ctx, term context.Context) {
-	if len(s.cfg.Cluster.Prepare(term, Challenge{})) > 1 && !wait.Pause(term, settle) {
+	if len(s.cfg.Cluster.Prepare(term, Challenge{})) > 1 && !tick.Pause(term, settle) {
 		return
 	}
 	s.load()
@@ -64,14 +64,14 @@ func (s *Service) lead(ctx, term context.Context) {
 	for _, name := range s.cfg.Domains {
 		wg.Go(func() {
 			var askAt time.Time
-			for wait.Pause(term, tick) {
+			for tick.Pause(term, checkEvery) {
 				slots <- struct{}{}
 				askAt = s.maintain(ctx, term, name, askAt)
 				<-slots
 			}
 		})
 	}
-	for ok := true; ok; ok = wait.Pause(term, time.Hour) {
+	for ok := true; ok; ok = tick.Pause(term, time.Hour) {
 		s.prune(term)
 	}
 	wg.Wait()
@@ -85,7 +85,7 @@ func (s *Service) maintain(ctx, term context.Context, name string, askAt time.Ti
 	case now >= r.orderAt(now):
 		if err := s.attempt(ctx, term, r); err != nil {
 			s.cfg.Log.Debug("no order yet", "domain", name, "reason", err)
-			wait.Pause(term, time.Second)
+			tick.Pause(term, time.Second)
 		}
 	case now < r.dueAt() && !time.Now().Before(askAt):
 		return time.Now().Add(s.followSuggestion(term, r))
@@ -213,7 +213,7 @@ func (s *Service) Renew(ctx context.Context, name string) (Status, error) {
 	if err != nil {
 		return Status{}, err
 	}
-	for wait.Pause(ctx, tick) {
+	for tick.Pause(ctx, checkEvery) {
 		if r := s.record(name); r.FailedAt != before.FailedAt || !slices.Equal(r.Chain, before.Chain) {
 			account := s.record(accountName).Certificate
 			if r.Failure == "" && account.RenewAt != 0 && !hasNewKey(account) {

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/raftfsm/state"
 )
 
@@ -52,9 +53,7 @@ func (s *Service) follow(ctx context.Context) {
 	})()
 	for {
 		s.load()
-		select {
-		case <-wake:
-		case <-ctx.Done():
+		if !tick.Receive(ctx, wake) {
 			return
 		}
 	}

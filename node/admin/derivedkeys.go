@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/authapi/replica"
 	"sluice/node/base/logging"
 	"sluice/node/cluster/consensus"
@@ -31,10 +32,7 @@ func (a *Server) RetireDerivedGossipKeys(ctx context.Context) {
 		if warnings.Allow("retire", time.Minute) {
 			a.cfg.Log.Warn("gossip may still accept a key from the previous cluster secret; retrying", "component", "gossip", "error", err)
 		}
-		select {
-		case <-time.After(retireRetry):
-		case <-ctx.Done():
-		}
+		tick.Pause(ctx, retireRetry)
 	}
 }
 

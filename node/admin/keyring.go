@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/authapi/web"
 	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
@@ -159,15 +160,9 @@ func (a *Server) changeKeyring(ctx context.Context, event state.AuditEvent, id s
 	for {
 		nodes = a.askKeyrings(ctx)
 		behind := slices.ContainsFunc(nodes, func(m memberKeyring) bool { return !m.down() && (m.err != nil || m.reply.Version < ring.Version) })
-		if !behind {
+		if !behind || !tick.Pause(waiting, 20*time.Millisecond) {
 			break
 		}
-		select {
-		case <-time.After(20 * time.Millisecond):
-			continue
-		case <-waiting.Done():
-		}
-		break
 	}
 	out.KeyringStatus = a.keyringStatus(nodes)
 	return out, nil

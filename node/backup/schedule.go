@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/limiter/base/durable"
 	"sluice/node/config"
 	"sluice/raftfsm/backupfile"
@@ -81,9 +82,7 @@ func (s *backupSchedule) run(ctx context.Context) {
 				continue
 			}
 		}
-		select {
-		case <-time.After(min(wait, backupLook)):
-		case <-ctx.Done():
+		if !tick.Pause(ctx, min(wait, backupLook)) {
 			return
 		}
 	}

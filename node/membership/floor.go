@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"sluice/node/base/wait"
+	"sluice/authapi/base/tick"
 	"sluice/node/cluster/consensus"
 	"sluice/node/cluster/peer"
 	"sluice/node/config"
@@ -75,7 +75,7 @@ func (ms *Membership) ReachFloor(ctx context.Context, k *consensus.Raft) error {
 		if k.Leads() {
 			ms.yieldToOlder(ctx, k)
 		}
-		if !wait.Pause(ctx, consensus.MaxRetryPause) {
+		if !tick.Pause(ctx, consensus.MaxRetryPause) {
 			return context.Cause(ctx)
 		}
 	}
@@ -124,7 +124,7 @@ func (ms *Membership) mayForce() bool {
 // awaitFloor holds the leader's work back until the cluster has reached the floor. It reports false if the leadership or ctx ends first.
 func (ll *leaderLoop) awaitFloor(ctx context.Context) bool {
 	for ll.fsm.Level() < state.Floor {
-		if !ll.k.Leads() || !wait.Pause(ctx, 5*time.Millisecond) {
+		if !ll.k.Leads() || !tick.Pause(ctx, 5*time.Millisecond) {
 			return false
 		}
 	}

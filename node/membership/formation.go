@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/node/cluster/peer"
 	"sluice/node/datadir"
 )
@@ -120,9 +121,7 @@ func (f *former) form(ctx context.Context) (*datadir.Formation, error) {
 		if done {
 			return f.agreed.Load(), nil
 		}
-		select {
-		case <-time.After(formationPoll):
-		case <-ctx.Done():
+		if !tick.Pause(ctx, formationPoll) {
 			return nil, context.Cause(ctx)
 		}
 	}
@@ -367,9 +366,7 @@ func (j *joiner) ask(ctx context.Context, req func() joinRequest) (joinReply, er
 		if waiting != "" {
 			j.setStatus("%s", waiting)
 		}
-		select {
-		case <-time.After(formationPoll):
-		case <-ctx.Done():
+		if !tick.Pause(ctx, formationPoll) {
 			return joinReply{}, context.Cause(ctx)
 		}
 	}

@@ -41,9 +41,7 @@ func (ms *Membership) watchListed(ctx context.Context) {
 			}
 		}
 		ms.separate.Store(&found)
-		select {
-		case <-tick.Next(othersInterval):
-		case <-ctx.Done():
+		if !tick.Wait(ctx, othersInterval) {
 			return
 		}
 	}

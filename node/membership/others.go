@@ -173,12 +173,7 @@ func (ms *Membership) serveIntroduce(_ context.Context, caller string, n OtherNo
 
 // watchOthers keeps the sightings current. A cluster that was never recovered and has all its members has no reason to look.
 func (ms *Membership) watchOthers(ctx context.Context) {
-	for {
-		select {
-		case <-tick.Next(othersInterval):
-		case <-ctx.Done():
-			return
-		}
+	for tick.Wait(ctx, othersInterval) {
 		if peer.Recovered(ms.cfg.ClusterID()) || len(ms.others.recent()) > 0 || ms.missesSomebody() {
 			ms.lookForOthers(ctx)
 		}

@@ -12,11 +12,11 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"sluice/authapi/base/tick"
 	"sluice/authapi/operator"
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
 	"sluice/node/base/logging"
-	"sluice/node/base/wait"
 	"sluice/node/cluster/consensus"
 	"sluice/node/cluster/peer"
 	"sluice/node/datadir"
@@ -100,7 +100,7 @@ func (ms *Membership) atLeader(ctx context.Context, fn func(ctx context.Context,
 				break
 			}
 		}
-		if ctx.Err() == nil && (hint != "" || wait.Pause(ctx, RemovePoll)) {
+		if ctx.Err() == nil && (hint != "" || tick.Pause(ctx, RemovePoll)) {
 			continue
 		}
 		if last == nil {
@@ -304,7 +304,7 @@ func (ms *Membership) TransferLeader(ctx context.Context, by operator.Operator, 
 			ms.Record(ctx, OperatorEvent("cluster.leader_transferred", leader, ms.cfg.Clock(), "from", old, "asked_by", ms.AskedBy(by)))
 			return adminapi.TransferredLeader{Leader: leader}, nil
 		}
-		if !wait.Pause(ctx, RemovePoll) {
+		if !tick.Pause(ctx, RemovePoll) {
 			return adminapi.TransferredLeader{}, fmt.Errorf("%w: no other leader seen yet", state.ErrUnknown)
 		}
 	}

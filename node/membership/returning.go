@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"sluice/authapi/base/tick"
-	"sluice/node/base/wait"
 	"sluice/node/config"
 )
 
@@ -44,12 +43,10 @@ func (ms *Membership) watchVote(ctx context.Context) {
 			ms.awaitVote(ctx)
 			ms.awaitsVote.Store(false)
 		}
-		select {
-		case <-tick.Next(touchPoll):
-			ms.awaitsVote.Store(!ms.inTouch())
-		case <-ctx.Done():
+		if !tick.Wait(ctx, touchPoll) {
 			return
 		}
+		ms.awaitsVote.Store(!ms.inTouch())
 	}
 }
 
@@ -61,7 +58,7 @@ func (ms *Membership) awaitVote(ctx context.Context) {
 		} else if !ms.dueVote() {
 			return
 		}
-		if !wait.Pause(ctx, votePoll) {
+		if !tick.Pause(ctx, votePoll) {
 			return
 		}
 	}

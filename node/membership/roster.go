@@ -137,9 +137,7 @@ func (ll *leaderLoop) keepUp(ctx context.Context) {
 		if err != nil {
 			wait = 100 * time.Millisecond
 		}
-		select {
-		case <-tick.Next(wait):
-		case <-ctx.Done():
+		if !tick.Wait(ctx, wait) {
 			return
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"sluice/node/base/wait"
+	"sluice/authapi/base/tick"
 	"sluice/node/cluster/peer"
 	"sluice/node/datadir"
 	"sluice/raftfsm/state"
@@ -58,7 +58,7 @@ func (ms *Membership) GiveUpVote(ctx context.Context) error {
 			return err
 		case !ms.leaderExpected(ctx):
 			return errClusterStops
-		case !wait.Pause(ctx, RemovePoll):
+		case !tick.Pause(ctx, RemovePoll):
 			return err
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"sluice/node/base/wait"
+	"sluice/authapi/base/tick"
 	"sluice/node/cluster/consensus"
 	"sluice/node/cluster/peer"
 	"sluice/node/datadir"
@@ -40,7 +40,7 @@ func (ms *Membership) TransferLeadership(ctx context.Context, to string, worst p
 		default:
 			ms.cfg.Log.Info("leadership not handed over", "to", next.ID, "error", err)
 		}
-		if !wait.Pause(ctx, RemovePoll) {
+		if !tick.Pause(ctx, RemovePoll) {
 			return fmt.Errorf("%w: hand over: %w", state.ErrUnavailable, err)
 		}
 	}

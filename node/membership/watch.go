@@ -32,9 +32,7 @@ func (ms *Membership) announce(ctx context.Context) {
 			}
 		})
 	}
-	select { // a proposal below the floor would be refused, and the node would be ready before its retry
-	case <-ms.atFloor:
-	case <-ctx.Done():
+	if !tick.Receive(ctx, ms.atFloor) { // a proposal below the floor would be refused, and the node would be ready before its retry
 		return
 	}
 	for {
@@ -53,9 +51,7 @@ func (ms *Membership) announce(ctx context.Context) {
 		if err == nil {
 			return
 		}
-		select {
-		case <-time.After(consensus.MaxRetryPause):
-		case <-ctx.Done():
+		if !tick.Pause(ctx, consensus.MaxRetryPause) {
 			return
 		}
 	}
@@ -78,12 +74,7 @@ func (ms *Membership) announced() bool {
 func (ms *Membership) rediscover(ctx context.Context) {
 	entries := slices.Concat(ms.cfg.Node.InitialMembers, ms.cfg.Node.Join)
 	var last time.Time
-	for {
-		select {
-		case <-tick.Next(rediscoverLook):
-		case <-ctx.Done():
-			return
-		}
+	for tick.Wait(ctx, rediscoverLook) {
 		if time.Since(last) < rediscoverInterval || !ms.missesSomebody() {
 			continue
 		}

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"sluice/authapi/base/tick"
 )
 
 // certificateEvery is how often certificate files are polled.
@@ -128,15 +130,8 @@ func (c *Certificates) Expiry() float64 {
 
 // Watch calls reload every two seconds, without force, until ctx ends. reload logs its own errors.
 func Watch(ctx context.Context, reload func(force bool) error) {
-	ticker := time.NewTicker(certificateEvery)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-			_ = reload(false) // it has logged its error
-		}
+	for tick.Pause(ctx, certificateEvery) {
+		_ = reload(false) // it has logged its error
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/authapi/operator"
 	"sluice/raftfsm/base/textfile"
 )
@@ -35,14 +36,7 @@ type fileFollower struct {
 // FollowFile applies the file whenever its text has changed and this node leads. It returns when ctx ends.
 func (e *Editor) FollowFile(ctx context.Context, path string) {
 	follower := fileFollower{Editor: e, path: path}
-	tick := time.NewTicker(fileInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
+	for tick.Pause(ctx, fileInterval) {
 		err := follower.look(ctx)
 		if ctx.Err() != nil {
 			return

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/limiter"
-	"sluice/node/base/wait"
 )
 
 const (
@@ -26,7 +26,7 @@ func (lv *Live) HeardSince(ctx context.Context, id string, since time.Time) bool
 			return false
 		case peers[i].Unheard < elapsed:
 			return true
-		case !wait.Pause(ctx, heardPoll):
+		case !tick.Pause(ctx, heardPoll):
 			return false
 		}
 	}

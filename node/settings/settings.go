@@ -42,9 +42,9 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/base/tick"
 	"sluice/authapi/issuer"
 	"sluice/authapi/replica"
-	"sluice/node/base/wait"
 	"sluice/node/config"
 	"sluice/node/config/routes"
 	"sluice/node/datadir"
@@ -210,7 +210,7 @@ const retryInterval = time.Second
 
 // Retry puts the newest settings into force as soon as they can run, and runs the checks on each new version. It returns when ctx ends.
 func (lv *Live) Retry(ctx context.Context) {
-	for wait.Pause(ctx, retryInterval) {
+	for tick.Pause(ctx, retryInterval) {
 		if lv.Refuses() {
 			lv.adopt()
 		}

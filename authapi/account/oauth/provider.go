@@ -18,6 +18,7 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 	"golang.org/x/oauth2"
 
+	"sluice/authapi/base/tick"
 	"sluice/authapi/issuer"
 	"sluice/authapi/replica"
 	"sluice/authapi/web"
@@ -135,10 +136,8 @@ func (p *provider) discover(ctx context.Context) {
 		} else {
 			pause = discoverFirst
 		}
-		select {
-		case <-ctx.Done():
+		if !tick.Pause(ctx, wait) {
 			return
-		case <-time.After(wait):
 		}
 	}
 }

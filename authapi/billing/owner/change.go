@@ -80,10 +80,7 @@ func (s *Service) Update(ctx context.Context, by Caller, org *state.Organization
 		if !replica.RefusedWith(err, state.CodeConflict) || ctx.Err() != nil {
 			return Detail{}, err
 		}
-		select { // this node's clock may reach the period's end later than the log
-		case <-tick.Next(50 * time.Millisecond):
-		case <-ctx.Done():
-		}
+		tick.Wait(ctx, 50*time.Millisecond) // this node's clock may reach the period's end later than the log
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/limiter/calendar"
@@ -193,10 +194,8 @@ func (s *Service) Delete(ctx context.Context, by Caller, b *quota.Balance) error
 		if !now.Complete || len(b.Account.Open()) == 0 { // no report can help
 			return errNotEmpty
 		}
-		select {
-		case <-ctx.Done():
+		if !tick.Pause(ctx, reportPause) {
 			return errNotEmpty
-		case <-time.After(reportPause):
 		}
 	}
 }

@@ -153,12 +153,7 @@ func (s *Service) Run(ctx context.Context) {
 	synced := time.Now()
 	pruned := time.Now()
 	var lost uint64 // requests that were logged as lost
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.Next(time.Second):
-		}
+	for tick.Wait(ctx, time.Second) {
 		err := m.Reserve()
 		if time.Since(synced) >= syncEvery {
 			err = errors.Join(err, m.Sync(s.cfg.Clock()))

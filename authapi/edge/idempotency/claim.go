@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/authapi/edge"
 	"sluice/authapi/replica"
 	"sluice/authapi/web"
@@ -105,10 +106,8 @@ func endClaim(log *replica.Client, response *state.Idempotency) {
 		if _, err := log.Propose(ctx, state.EndClaim{Answer: *response}); !errors.Is(err, state.ErrUnavailable) {
 			return
 		}
-		select {
-		case <-ctx.Done():
+		if !tick.Pause(ctx, endTimeout/20) {
 			return
-		case <-time.After(endTimeout / 20):
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"sluice/authapi/base/queue"
+	"sluice/authapi/base/tick"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -221,9 +222,7 @@ func (r *Room) check(q *Request, failure error) error {
 // awaitRenewal returns when another attempt may succeed, or when ctx has ended.
 func (r *Room) awaitRenewal(ctx context.Context, pause time.Duration, needsLeader bool) {
 	for ; ; pause = checkEvery {
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !tick.Pause(ctx, pause) {
 			return
 		}
 		if !needsLeader || r.catchUp(ctx) == nil {

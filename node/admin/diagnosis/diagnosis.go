@@ -21,6 +21,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/node/cluster/peer"
 	"sluice/node/datadir"
 )
@@ -102,12 +103,10 @@ func profileCPU(ctx context.Context, w io.Writer, d time.Duration) error {
 		return err
 	}
 	defer pprof.StopCPUProfile()
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
+	if !tick.Pause(ctx, d) {
 		return ctx.Err()
 	}
+	return nil
 }
 
 // collect returns a file for each source, sorted by name. It leaves a source that is stuck behind.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"sluice/authapi/base/histogram"
+	"sluice/authapi/base/tick"
 	"sluice/node/cluster/peer"
 	"sluice/node/datadir"
 	"sluice/raftfsm/state"
@@ -110,10 +111,8 @@ func (rec *Recorder) Run(ctx context.Context) {
 	step := time.Duration(rec.hour.step) * time.Second
 	for {
 		now := rec.clock()
-		select {
-		case <-ctx.Done():
+		if !tick.Pause(ctx, now.Truncate(step).Add(step+10*time.Millisecond).Sub(now)) {
 			return
-		case <-time.After(now.Truncate(step).Add(step + 10*time.Millisecond).Sub(now)):
 		}
 		rec.mu.Lock()
 		rec.sample()

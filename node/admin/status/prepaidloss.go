@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/limiter/quota"
 	"sluice/node/adminapi"
-	"sluice/node/base/wait"
 	"sluice/raftfsm/state"
 )
 
@@ -171,7 +171,7 @@ func (a *Collector) AwaitPrepaidLoss(ctx context.Context, node string) *adminapi
 	ctx, cancel := context.WithTimeout(ctx, bookingWait)
 	defer cancel()
 	var removed quota.LostHolder
-	for removed.BookedAt == 0 && wait.Pause(ctx, 50*time.Millisecond) {
+	for removed.BookedAt == 0 && tick.Pause(ctx, 50*time.Millisecond) {
 		for _, h := range q.Book().Lost {
 			if h.Node == node && h.Cause == quota.CauseRemoved {
 				removed = h

@@ -1,15 +1,12 @@
-// Package wait implements the ways in which a node's work waits: for a free slot, for a signal, or for some time.
+// Package wait implements the ways in which a node's work waits: for a free slot, or for a signal.
 //
 // [Slots] limits concurrent work and rejects the rest, so that a flood cannot fill the memory. Its [Count] feeds the metrics,
-// and docs/operate/sizing.md lists the queues. [Broadcast] wakes all goroutines that wait for a change. [Pause] is a sleep that
-// ends with its context.
+// and docs/operate/sizing.md lists the queues. [Broadcast] wakes all goroutines that wait for a change.
 package wait
 
 import (
-	"context"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"sluice/authapi/base/queue"
 )
@@ -61,16 +58,6 @@ func (b *Broadcast) Signal() {
 	if b.ch != nil {
 		close(b.ch)
 		b.ch = nil
-	}
-}
-
-// Pause waits for d. It returns false if ctx ends first.
-func Pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 

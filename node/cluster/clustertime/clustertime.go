@@ -108,9 +108,7 @@ func (c *Clock) look() *timeBase {
 func (c *Clock) Run(ctx context.Context) {
 	for {
 		c.look()
-		select {
-		case <-tick.Next(timeLook):
-		case <-ctx.Done():
+		if !tick.Wait(ctx, timeLook) {
 			return
 		}
 	}

@@ -64,7 +64,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"sluice/node/base/wait"
+	"sluice/authapi/base/tick"
 	"sluice/node/cluster/clustertime"
 	"sluice/node/cluster/peer"
 	"sluice/node/cluster/timeouts"
@@ -232,7 +232,7 @@ func (rp *Replica) OnFreshState(ctx context.Context, check func() error) error {
 		return err
 	}
 	for rp.freshness.CatchUp(ctx) != nil {
-		if !wait.Pause(ctx, MaxRetryPause) {
+		if !tick.Pause(ctx, MaxRetryPause) {
 			return err
 		}
 	}

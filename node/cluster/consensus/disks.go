@@ -311,9 +311,7 @@ func (s *Disks) admit(cmd state.Command) error {
 func (s *Disks) WatchSpace(ctx context.Context) {
 	for {
 		s.checkAll()
-		select {
-		case <-tick.Next(spaceLook):
-		case <-ctx.Done():
+		if !tick.Wait(ctx, spaceLook) {
 			return
 		}
 	}
@@ -327,12 +325,7 @@ func (rp *Replica) WatchLeadership(ctx context.Context) {
 	var transferring atomic.Bool
 	var next time.Time
 	rp.cfg.Spawn(func() { rp.watchSpeed(ctx) })
-	for {
-		select {
-		case <-tick.Next(every):
-		case <-ctx.Done():
-			return
-		}
+	for tick.Wait(ctx, every) {
 		s.noteStalls(time.Now())
 		r := rp.Running()
 		if r == nil {
@@ -387,15 +380,8 @@ func (rp *Replica) transferLeadership(ctx context.Context, r *Raft) {
 
 // CollectValueLog garbage-collects Badger's value log once an hour, until ctx ends.
 func (rp *Replica) CollectValueLog(ctx context.Context) {
-	ticker := time.NewTicker(collectInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-			rp.collectOnce()
-		case <-ctx.Done():
-			return
-		}
+	for tick.Pause(ctx, collectInterval) {
+		rp.collectOnce()
 	}
 }
 

@@ -179,9 +179,7 @@ func (f *Freshness) Run(ctx context.Context) {
 	defer probes.Wait()
 	for {
 		probes.Go(func() { _ = f.probe(ctx, maxProbeDelay) }) // Trouble has the error
-		select {
-		case <-tick.Next(timeouts.Renewal):
-		case <-ctx.Done():
+		if !tick.Wait(ctx, timeouts.Renewal) {
 			return
 		}
 	}

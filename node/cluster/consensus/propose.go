@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sluice/authapi/base/histogram"
+	"sluice/authapi/base/tick"
 	"sluice/authapi/replica"
 	"sluice/node/base/span"
 	"sluice/node/base/wait"
@@ -146,7 +147,7 @@ func (p *proposer) untilDone(ctx context.Context, cmd state.Command, envelope []
 	pause := retryFirst
 	for began := time.Now(); ; {
 		r := p.consensus()
-		if r == nil && time.Since(began) < startTimeout && wait.Pause(ctx, retryFirst) {
+		if r == nil && time.Since(began) < startTimeout && tick.Pause(ctx, retryFirst) {
 			continue // Raft does not run yet
 		}
 		if r == nil || r.raft.State() == raft.Shutdown {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/authapi/base/tick"
 	"sluice/node/base/logging"
 	"sluice/node/base/wait"
 	"sluice/node/cluster/clustertime"
@@ -434,9 +435,7 @@ func (r *Raft) under(ctx context.Context, leader string) (context.Context, conte
 			if r.Leader() != leader {
 				return
 			}
-			select {
-			case <-changed:
-			case <-ctx.Done():
+			if !tick.Receive(ctx, changed) {
 				return
 			}
 		}

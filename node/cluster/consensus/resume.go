@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/node/cluster/peer"
 )
 
@@ -60,12 +61,7 @@ func (rp *Replica) WatchResumed(r *Raft, settings RaftSettings, leaderExpected b
 	interval := max(settings.ElectionTime()/resumeSearches, peer.StatusTimeout)
 	searches := time.NewTicker(interval)
 	defer searches.Stop()
-	for {
-		select {
-		case <-searches.C:
-		case <-rp.cfg.Context.Done():
-			return
-		}
+	for tick.Receive(rp.cfg.Context, searches.C) {
 		if rp.freshness.Confirmed() {
 			return
 		}

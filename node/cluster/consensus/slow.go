@@ -190,12 +190,7 @@ func (s *Disks) pace() pace {
 // watchSpeed compares the log's disk with those of the voters whenever it seems slow, until ctx ends.
 func (rp *Replica) watchSpeed(ctx context.Context) {
 	s := rp.disks
-	for {
-		select {
-		case <-tick.Next(compareInterval):
-		case <-ctx.Done():
-			return
-		}
+	for tick.Wait(ctx, compareInterval) {
 		before, p := s.speed.Load(), s.pace()
 		var c comparison
 		switch {

@@ -41,9 +41,7 @@ func (g *Gossip) rejoin(members func() []peer.Addr) {
 				announce()
 			})
 		}
-		select {
-		case <-tick.Next(rejoinInterval):
-		case <-g.ctx.Done():
+		if !tick.Wait(g.ctx, rejoinInterval) {
 			return
 		}
 	}

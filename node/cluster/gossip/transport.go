@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"sluice/authapi/base/tick"
 )
 
 // Bounds of the gossip port. A stranger can occupy one datagram at a time, and maxGossipStreams streams of maxGossipStream
@@ -128,9 +130,7 @@ func (t *gossipTransport) readPackets() {
 			if errors.Is(err, net.ErrClosed) {
 				return
 			}
-			select { // out of memory, mostly: wait rather than spin
-			case <-time.After(5 * time.Millisecond):
-			case <-t.ctx.Done():
+			if !tick.Pause(t.ctx, 5*time.Millisecond) { // out of memory, mostly: wait rather than spin
 				return
 			}
 			continue
@@ -172,9 +172,7 @@ func (t *gossipTransport) accept() {
 			if errors.Is(err, net.ErrClosed) {
 				return
 			}
-			select {
-			case <-time.After(50 * time.Millisecond):
-			case <-t.ctx.Done():
+			if !tick.Pause(t.ctx, 50*time.Millisecond) {
 				return
 			}
 			continue

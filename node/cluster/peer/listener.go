@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/authapi/base/tick"
 	"sluice/node/secret"
 )
 
@@ -113,9 +114,7 @@ func (p *peerListener) accept() {
 			}
 			// Out of file descriptors, mostly: wait rather than spin.
 			p.log.Warn("peer connection not accepted", "error", err)
-			select {
-			case <-time.After(50 * time.Millisecond):
-			case <-p.ctx.Done():
+			if !tick.Pause(p.ctx, 50*time.Millisecond) {
 				return
 			}
 			continue

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/base/tick"
 	"sluice/limiter"
 	"sluice/node/adminapi"
 	"sluice/node/cluster/peer"
@@ -133,16 +134,9 @@ func (s *Service) Survey(ctx context.Context, members []datadir.Member) []admina
 
 // Watch logs a warning for each customer who runs out of room on this node. It returns when ctx ends.
 func (s *Service) Watch(ctx context.Context) {
-	ticker := time.NewTicker(watchInterval)
-	defer ticker.Stop()
 	lastSeen := map[limiter.Tenant]time.Time{}
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case now := <-ticker.C:
-			s.warn(ctx, lastSeen, now)
-		}
+	for tick.Pause(ctx, watchInterval) {
+		s.warn(ctx, lastSeen, time.Now())
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/node/adminapi"
@@ -117,10 +118,7 @@ func (d *directory) lookUp(ctx context.Context, tenants []limiter.Tenant) found 
 	for len(tenants) > 0 {
 		done, own := d.begin(tenants)
 		if done != nil {
-			select {
-			case <-done:
-			case <-ctx.Done():
-			}
+			tick.Receive(ctx, done)
 		}
 		d.mu.Lock()
 		last := d.last

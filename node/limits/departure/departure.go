@@ -41,8 +41,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/limiter"
-	"sluice/node/base/wait"
 	"sluice/node/cluster/consensus"
 	"sluice/node/cluster/gossip"
 	"sluice/node/cluster/peer"
@@ -232,7 +232,7 @@ func (d *Departure) leave(ctx context.Context, lim *limiter.Limiter, req leaveRe
 			break
 		}
 		d.cfg.Log.Error("leaving cannot be written down", "error", err)
-		if !wait.Pause(ctx, time.Second) {
+		if !tick.Pause(ctx, time.Second) {
 			return "", context.Cause(ctx)
 		}
 	}
@@ -287,7 +287,7 @@ func (d *Departure) bequeath(ctx context.Context, lim *limiter.Limiter, by strin
 				break
 			}
 		}
-		if !wait.Pause(ctx, leavePause) {
+		if !tick.Pause(ctx, leavePause) {
 			if heir := d.cfg.Membership.HeirOf(d.cfg.Self); heir != "" {
 				return heir, nil
 			}
@@ -381,7 +381,7 @@ func (d *Departure) sendHandoff(ctx context.Context, heir string, q limiter.Hand
 		if failures > 5 {
 			return fmt.Errorf("hand over: no progress at byte %d of %d: %w", offset, q.Bytes, errors.Join(err, ctx.Err()))
 		}
-		if failures > 0 && !wait.Pause(ctx, leavePause) {
+		if failures > 0 && !tick.Pause(ctx, leavePause) {
 			return fmt.Errorf("hand over: %w", context.Cause(ctx))
 		}
 	}
@@ -413,7 +413,7 @@ func (d *Departure) removeSelf(ctx context.Context, req leaveRequest) error {
 			return context.Cause(ctx)
 		}
 		d.cfg.Log.Info("not removed from the configuration yet", "error", err)
-		if !wait.Pause(ctx, leavePause) {
+		if !tick.Pause(ctx, leavePause) {
 			return context.Cause(ctx)
 		}
 	}

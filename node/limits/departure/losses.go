@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/limiter"
-	"sluice/node/base/wait"
 	"sluice/node/cluster/peer"
 	"sluice/raftfsm/shares"
 	"sluice/raftfsm/state"
@@ -41,7 +41,7 @@ type heardRequest struct {
 func (d *Departure) KeepLosses(ctx context.Context, lim *limiter.Limiter, tellLimiter func()) {
 	// After a power cut, the state may lack a leave that made this node an heir. See reportLosses for why that matters.
 	for d.cfg.Replica.UpToDate(ctx) != nil {
-		if !wait.Pause(ctx, lossPause) {
+		if !tick.Pause(ctx, lossPause) {
 			return
 		}
 	}
@@ -49,7 +49,7 @@ func (d *Departure) KeepLosses(ctx context.Context, lim *limiter.Limiter, tellLi
 	defer cancel()
 	learned := map[string]int64{} // the time of each node's loss for which the members were asked
 	var askedStandIn time.Time
-	for failing := false; wait.Pause(ctx, lossPause); {
+	for failing := false; tick.Pause(ctx, lossPause); {
 		if s := lim.StandIns(); !s.Away() && time.Since(askedStandIn) >= lentRecheck {
 			d.recoverLent(ctx, s)
 			askedStandIn = time.Now()

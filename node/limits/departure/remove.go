@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/authapi/operator"
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
-	"sluice/node/base/wait"
 	"sluice/node/cluster/peer"
 	"sluice/node/datadir"
 	"sluice/node/membership"
@@ -73,7 +73,7 @@ func (d *Departure) haveLeave(ctx context.Context, by operator.Operator, id stri
 		if err := d.startLeaving(ctx, req); err != nil {
 			return err
 		}
-		for d.checkDrained() != nil && wait.Pause(ctx, membership.RemovePoll) {
+		for d.checkDrained() != nil && tick.Pause(ctx, membership.RemovePoll) {
 			if d.cfg.Clock().After(due) {
 				return &peer.RefusedError{Reason: stillDraining}
 			}
@@ -101,7 +101,7 @@ func (d *Departure) haveLeave(ctx context.Context, by operator.Operator, id stri
 		if silent > 50 {
 			return &peer.RefusedError{Reason: "the node stopped answering while it was leaving; --force removes it without a handover"}
 		}
-		if !wait.Pause(ctx, membership.RemovePoll) {
+		if !tick.Pause(ctx, membership.RemovePoll) {
 			return fmt.Errorf("%w: %w", state.ErrUnknown, context.Cause(ctx))
 		}
 	}

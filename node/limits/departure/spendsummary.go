@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/limiter"
-	"sluice/node/base/wait"
 	"sluice/node/cluster/peer"
 	"sluice/raftfsm/state"
 )
@@ -38,9 +38,7 @@ func (d *Departure) KeepShares(ctx context.Context, lim *limiter.Limiter) {
 		}) {
 			rest = time.Second
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
+		if !tick.Receive(ctx, changed) {
 			return
 		}
 	}
@@ -129,7 +127,7 @@ func (d *Departure) registerSpendSummary(s *peer.Server) {
 			if summary := lim.Switched(index); summary != nil {
 				return summary, nil
 			}
-			if !wait.Pause(ctx, time.Millisecond) {
+			if !tick.Pause(ctx, time.Millisecond) {
 				break
 			}
 		}

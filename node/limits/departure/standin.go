@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/limiter"
-	"sluice/node/base/wait"
 	"sluice/node/cluster/peer"
 	"sluice/raftfsm/shares"
 	"sluice/raftfsm/state"
@@ -124,7 +124,7 @@ func (d *Departure) move(ctx context.Context, s *limiter.StandIns, c state.SetSt
 	}
 	// Peers that do not know the entry would not find the shares. They learn of it at about the same time as the holder.
 	for limits := d.cfg.FSM.Limiter(); shares.StandInFor(&limits, c.StandIn.Node) != c.StandIn; limits = d.cfg.FSM.Limiter() {
-		if !wait.Pause(ctx, takeBackPause) {
+		if !tick.Pause(ctx, takeBackPause) {
 			return context.Cause(ctx)
 		}
 	}
@@ -175,10 +175,7 @@ func (d *Departure) KeepStandIns(ctx context.Context, lim *limiter.Limiter) {
 			}
 		}
 		emptySince = empty
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
+		tick.Receive(ctx, changed)
 	}
 }
 
@@ -236,7 +233,7 @@ func (d *Departure) fetchShares(ctx context.Context) (data []byte, err error) {
 				return data, nil
 			}
 		}
-		if !wait.Pause(ctx, takeBackPause) {
+		if !tick.Pause(ctx, takeBackPause) {
 			break
 		}
 	}

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/limiter"
-	"sluice/node/base/wait"
 	"sluice/node/datadir"
 	"sluice/node/membership"
 	"sluice/raftfsm/shares"
@@ -95,14 +95,14 @@ func (d *Departure) yieldShares(ctx context.Context) {
 	defer cancel()
 	d.resign(ctx) // a leader keeps itself in the roster
 	from, err := d.leaveRoster(ctx, latest, func(ctx context.Context, duration time.Duration) error {
-		wait.Pause(ctx, duration)
+		tick.Pause(ctx, duration)
 		return nil
 	})
 	if err != nil {
 		d.cfg.Log.Info("this node leaves with its place in the roster", "reason", err)
 		return
 	}
-	wait.Pause(ctx, d.lendingTime(from))
+	tick.Pause(ctx, d.lendingTime(from))
 }
 
 // leaveRoster takes this node out of the roster, and returns from when it has no share of new windows. It keeps RosterGap unless that
@@ -135,7 +135,7 @@ func (d *Departure) leaveRoster(ctx context.Context, latest time.Time, sleep fun
 func (d *Departure) linger(ctx context.Context, duration time.Duration) error {
 	end := time.Now().Add(duration)
 	for failures := 0; failures > 0 || time.Now().Before(end); {
-		if !wait.Pause(ctx, min(max(time.Until(end), leavePause), time.Second)) {
+		if !tick.Pause(ctx, min(max(time.Until(end), leavePause), time.Second)) {
 			return context.Cause(ctx)
 		}
 		if err := d.cfg.Membership.GiveUpVote(ctx); err == nil {
@@ -158,7 +158,7 @@ func (d *Departure) awaitTurn(ctx context.Context) {
 		earlier := slices.ContainsFunc(d.cfg.Membership.Members(), func(m datadir.Member) bool {
 			return m.ID < d.cfg.Self && named[m.ID] && d.cfg.Gossip.IsAlive(m.ID) && !slices.Contains(limits.Rosters[len(limits.Rosters)-1].Nodes, m.ID)
 		})
-		if !earlier || !wait.Pause(ctx, membership.RemovePoll) {
+		if !earlier || !tick.Pause(ctx, membership.RemovePoll) {
 			return
 		}
 	}

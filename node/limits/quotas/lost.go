@@ -4,14 +4,14 @@ import (
 	"context"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/limiter/quota"
-	"sluice/node/base/wait"
 	"sluice/raftfsm/state"
 )
 
 // watchLosses calls BookLosses each second while the node leads, until ctx ends.
 func (p *Pruner) watchLosses(ctx context.Context) {
-	for wait.Pause(ctx, time.Second) {
+	for tick.Pause(ctx, time.Second) {
 		if !p.Leads() {
 			continue
 		}

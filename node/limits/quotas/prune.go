@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/authapi/policy"
 	"sluice/limiter/quota"
-	"sluice/node/base/wait"
 	"sluice/node/cluster/consensus"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
@@ -63,7 +63,7 @@ func (p *Pruner) Run(ctx context.Context) {
 // passes reads the keys with a prefix page by page, again and again, until ctx ends. A page that fails is repeated after passPause.
 func (p *Pruner) passes(ctx context.Context, prefix byte, page func(context.Context, byte, []byte) ([]byte, error)) {
 	var from []byte
-	for pause := passPause; wait.Pause(ctx, pause); {
+	for pause := passPause; tick.Pause(ctx, pause); {
 		pause = passPause
 		if !p.Leads() || !p.ClockConfirmed() { // a clock that is far ahead would delete periods that are not yet invoiced
 			continue

@@ -7,8 +7,8 @@ import (
 	"log/slog"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/limiter"
-	"sluice/node/base/wait"
 	"sluice/node/cluster/consensus"
 	"sluice/raftfsm/state"
 )
@@ -31,7 +31,7 @@ func Sync(ctx context.Context, self string, lim *limiter.Limiter, replica *conse
 		}
 		failing = err != nil
 		if lim.Quotas().Pending() {
-			wait.Pause(ctx, retryPause)
+			tick.Pause(ctx, retryPause)
 		}
 	})
 }

@@ -7,9 +7,9 @@ import (
 	"errors"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/limiter/calendar"
 	"sluice/limiter/quota"
-	"sluice/node/base/wait"
 	"sluice/raftfsm/state"
 )
 
@@ -28,7 +28,7 @@ func (p *Pruner) sweep(ctx context.Context) {
 	var watch quota.LeaseWatch
 	start := time.Now()
 	followedAt, rescanAt := start, start
-	for pause := sweepEvery; wait.Pause(ctx, pause); {
+	for pause := sweepEvery; tick.Pause(ctx, pause); {
 		pause = sweepEvery - time.Duration(time.Now().UnixNano())%sweepEvery // wake together with the node's other timers
 		book, err := quota.Read[quota.Book](p.View, quota.BookKey())
 		if err != nil {

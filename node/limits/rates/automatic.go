@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/limiter"
 	"sluice/node/adminapi"
 	"sluice/node/base/tomlfile"
-	"sluice/node/base/wait"
 	"sluice/raftfsm/state"
 )
 
@@ -31,7 +31,7 @@ func (s *Service) KeepRestoring(ctx context.Context) {
 		return
 	}
 	s.expect(s.Account())
-	for failing := false; wait.Pause(ctx, watchEvery); {
+	for failing := false; tick.Pause(ctx, watchEvery); {
 		err := s.restoreIfDue(ctx)
 		if err != nil && !failing && ctx.Err() == nil {
 			s.c.Log.Warn("lost shares are not restored yet", "error", err)

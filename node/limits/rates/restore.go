@@ -10,12 +10,12 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/authapi/operator"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/node/adminapi"
-	"sluice/node/base/wait"
 	"sluice/node/cluster/consensus"
 	"sluice/node/datadir"
 	"sluice/node/membership"
@@ -46,7 +46,7 @@ func (s *Service) Settled(ctx context.Context, removed string) *Account {
 			return m.ID == removed || slices.ContainsFunc(heard, func(p limiter.PeerStats) bool { return p.Node == m.ID && p.Unheard > settleTimeout })
 		}))
 		a.Members = slices.DeleteFunc(a.Members, func(id string) bool { return id == removed })
-		if !a.pending() || time.Now().After(end) || !wait.Pause(ctx, settlePoll) {
+		if !a.pending() || time.Now().After(end) || !tick.Pause(ctx, settlePoll) {
 			return a
 		}
 	}
@@ -180,7 +180,7 @@ func (s *Service) remove(ctx context.Context, by operator.Operator, dead []strin
 		limits := s.c.FSM.Limiter()
 		holders := shares.Named(limits)
 		waiting := slices.ContainsFunc(dead, func(id string) bool { return holders[id] && !shares.HasLeft(&limits, id) })
-		if !waiting || time.Now().After(end) || !wait.Pause(ctx, settlePoll) {
+		if !waiting || time.Now().After(end) || !tick.Pause(ctx, settlePoll) {
 			return nil
 		}
 	}

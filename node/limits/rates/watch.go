@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/authapi/replica"
 	"sluice/limiter"
 	"sluice/node/adminapi"
-	"sluice/node/base/wait"
 )
 
 const (
@@ -21,12 +21,12 @@ const (
 // Watch logs each lasting loss, and keeps Health and Stranded up to date. It returns when ctx ends.
 func (s *Service) Watch(ctx context.Context) {
 	for s.c.Replica.UpToDate(ctx) != nil { // an old state may show losses that were restored since
-		if !wait.Pause(ctx, watchEvery) {
+		if !tick.Pause(ctx, watchEvery) {
 			return
 		}
 	}
 	var logged []string
-	for more := true; more; more = wait.Pause(ctx, watchEvery) {
+	for more := true; more; more = tick.Pause(ctx, watchEvery) {
 		var details []string
 		most := 0
 		for _, f := range s.Account().Shortfalls() {

@@ -25,6 +25,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/authapi/base/tick"
+
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
 	"go.opentelemetry.io/otel/sdk/resource"
@@ -174,10 +176,7 @@ func (q *queue) ForceFlush(context.Context) error { return nil }
 func (q *queue) Shutdown(ctx context.Context) error {
 	q.once.Do(func() {
 		q.end()
-		select {
-		case <-q.stopped:
-		case <-ctx.Done():
-		}
+		tick.Receive(ctx, q.stopped)
 		q.give()
 		<-q.stopped
 		q.err = q.exporter.Shutdown(context.WithoutCancel(ctx))

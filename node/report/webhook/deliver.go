@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/node/base/wait"
+	"sluice/authapi/base/tick"
 	"sluice/raftfsm/state"
 )
 
@@ -33,7 +33,7 @@ func (s *Service) deliver(ctx context.Context, r *receiver) {
 		event := s.next(ctx, r)
 		if event == nil {
 			r.failure.Store(nil)
-			wait.Pause(ctx, pollInterval)
+			tick.Pause(ctx, pollInterval)
 			continue
 		}
 		err := s.send(ctx, &r.Entry, event)
@@ -70,7 +70,7 @@ func (s *Service) awaitRetry(ctx context.Context, r *receiver, event *state.Audi
 	ctx, cancel := context.WithTimeout(ctx, pause)
 	defer cancel()
 	for ctx.Err() == nil {
-		wait.Pause(ctx, pollInterval)
+		tick.Pause(ctx, pollInterval)
 		if _, first, err := s.cfg.FSM.View().WebhookQueue(r.name()); err == nil && (first == nil || first.ID != event.ID) {
 			return false
 		}

@@ -21,6 +21,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/authapi/replica"
 	"sluice/node/base/wait"
 	"sluice/node/cluster/peer"
@@ -94,10 +95,7 @@ func (s *Service) runUntil(ctx context.Context, changed <-chan struct{}) {
 	for _, r := range *s.receivers.Load() {
 		wg.Go(func() { s.deliver(ctx, r) })
 	}
-	select {
-	case <-changed:
-	case <-ctx.Done():
-	}
+	tick.Receive(ctx, changed)
 }
 
 func (s *Service) propose(ctx context.Context, cmd state.Command) error {

@@ -17,6 +17,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/base/tomlfile"
 	"sluice/node/config"
@@ -137,8 +138,8 @@ const abandonedAfter = 3 * time.Second
 func (c *devCluster) abandoned(ctx context.Context) <-chan struct{} {
 	closed := make(chan struct{})
 	go func() {
-		tick := time.NewTicker(100 * time.Millisecond)
-		defer tick.Stop()
+		ticker := time.NewTicker(100 * time.Millisecond)
+		defer ticker.Stop()
 		for seen := time.Now(); time.Since(seen) < abandonedAfter; {
 			for _, n := range c.nodes {
 				if conn, err := net.DialTimeout("tcp", n.cfg.HTTP.Listen, time.Second); err == nil {
@@ -146,10 +147,8 @@ func (c *devCluster) abandoned(ctx context.Context) <-chan struct{} {
 					seen = time.Now()
 				}
 			}
-			select {
-			case <-ctx.Done():
+			if !tick.Receive(ctx, ticker.C) {
 				return
-			case <-tick.C:
 			}
 		}
 		close(closed)
@@ -209,8 +208,8 @@ func (c *Command) directory() (dir string, temporary bool, err error) {
 // an entry that a majority committed, so that a write can be taken. It asks nothing that a limit counts.
 func (c *devCluster) waitReady(ctx context.Context, say func(string, ...any)) bool {
 	client := &http.Client{Timeout: time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
+	ticker := time.NewTicker(50 * time.Millisecond)
+	defer ticker.Stop()
 	impatient := time.NewTicker(15 * time.Second)
 	defer impatient.Stop()
 	for {
@@ -228,7 +227,7 @@ func (c *devCluster) waitReady(ctx context.Context, say func(string, ...any)) bo
 			return false
 		case <-impatient.C:
 			say("not ready yet: %s", strings.Join(missing, "; "))
-		case <-tick.C:
+		case <-ticker.C:
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/base/tick"
 	"sluice/authapi/traffic/requestlog"
 	"sluice/authapi/web"
 	"sluice/cmd/sluice/internal/adminclient"
@@ -90,10 +91,8 @@ func (c *Command) query(ctx context.Context, env shell.Env, client *adminclient.
 func (c *Command) follow(ctx context.Context, client *adminclient.Client, query url.Values, out *printer) error {
 	lost := false
 	for {
-		select {
-		case <-ctx.Done():
+		if !tick.Pause(ctx, pollInterval) {
 			return nil
-		case <-time.After(pollInterval):
 		}
 		call, cancel := context.WithTimeout(ctx, c.Timeout)
 		list, err := adminclient.Call(call, client, adminapi.ListRequests, query)
