@@ -203,9 +203,7 @@ func (s *Service) changeEmail(c *edge.Call, user *state.User, cmd state.VerifyEm
 }
 
 func (s *Service) proposeEmail(c *edge.Call, cmd state.VerifyEmail) error {
-	ctx, cancel := c.Context()
-	defer cancel()
-	_, err := s.cfg.Cluster.Propose(ctx, cmd)
+	_, err := c.Propose(cmd)
 	if replica.RefusedWith(err, state.CodeConflict) { // the password or the address has just changed
 		return errEmailCode()
 	}

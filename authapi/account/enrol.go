@@ -195,8 +195,6 @@ func (s *Service) setFactor(c *edge.Call, user *state.User, set state.SetSecondF
 		c.Event(event, user.PersonalOrg, replica.KindUser, user.ID),
 		c.Event("session.ended", user.PersonalOrg, replica.KindUser, user.ID, "reason", endFactorChanged),
 	)
-	ctx, cancel := c.Context()
-	defer cancel()
-	_, err := s.cfg.Cluster.Propose(ctx, set)
+	_, err := c.Propose(set)
 	return err
 }

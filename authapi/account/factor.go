@@ -99,9 +99,7 @@ func (s *Service) useRecoveryCode(c *edge.Call, user *state.User, code string) (
 }
 
 func (s *Service) useCode(c *edge.Call, use state.UseCode) (bool, error) {
-	ctx, cancel := c.Context()
-	defer cancel()
-	_, err := s.cfg.Cluster.Propose(ctx, use)
+	_, err := c.Propose(use)
 	if replica.RefusedWith(err, state.CodeAlreadyUsed) || replica.RefusedWith(err, state.CodeNotFound) {
 		return false, nil
 	}

@@ -73,9 +73,7 @@ func (s *Service) correctEmail(c *edge.Call, user *state.User, email string) (ma
 		return false, err
 	}
 	mail := s.cfg.Mail.New(c, mailing.Verify, mailing.ToUser(&corrected)).Reserve(s.verifyLetter(code))
-	ctx, cancel := c.Context()
-	defer cancel()
-	_, err = s.cfg.Cluster.Propose(ctx, state.SetEmail{
+	_, err = c.Propose(state.SetEmail{
 		UserID: user.ID, OldEmail: user.Email, NewEmail: email, SessionID: c.Principal.SessionID,
 		Audit: []state.AuditEvent{c.Event(EventEmailChanged, user.PersonalOrg, replica.KindUser, user.ID)},
 	})

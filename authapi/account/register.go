@@ -170,9 +170,7 @@ func (s *Service) register(c *edge.Call, once *idempotency.Once, user *state.Use
 	if err != nil {
 		return answer, err
 	}
-	ctx, cancel := c.Context()
-	defer cancel()
-	res, err := s.cfg.Cluster.Propose(ctx, state.RegisterUser{
+	res, err := c.Propose(state.RegisterUser{
 		User: *user, Organization: org, Session: session, Idempotency: record,
 		Audit: replica.InOrder(
 			replica.ByUser(user.ID, c.Event("user.registered", org.ID, replica.KindUser, user.ID)),

@@ -110,9 +110,7 @@ func (s *Service) revokeSession(c *edge.Call, id, userID, kind string) error {
 	if err != nil || user == nil {
 		return err
 	}
-	ctx, cancel := c.Context()
-	defer cancel()
-	_, err = s.cfg.Cluster.Propose(ctx, state.EndSession{
+	_, err = c.Propose(state.EndSession{
 		SessionID: id, UserID: session.UserID, At: c.Now.UnixMilli(), Reason: EndRevoked,
 		Audit: replica.InOrder(
 			c.Event(eventTokenRevoked, user.PersonalOrg, replica.KindSession, id, "token_type", kind),
@@ -149,10 +147,8 @@ func (s *Service) revokeDeletedKey(c *edge.Call, key *state.APIKey, hash [32]byt
 	if !mayReturn || harmless {
 		return err
 	}
-	ctx, cancel := c.Context()
-	defer cancel()
 	event := c.Event(eventTokenRevoked, key.OrganizationID, replica.KindKey, key.ID, "token_type", tokenKey)
-	_, err = s.cfg.Cluster.Propose(ctx, state.RevokeDeletedKey{KeyID: key.ID, Audit: []state.AuditEvent{event}})
+	_, err = c.Propose(state.RevokeDeletedKey{KeyID: key.ID, Audit: []state.AuditEvent{event}})
 	if replica.RefusedWith(err, state.CodeNotFound) {
 		return nil
 	}

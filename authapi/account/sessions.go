@@ -107,8 +107,6 @@ func (s *Service) renew(c *edge.Call, keys *credential.Secrets, presented creden
 		return nil, err
 	}
 	next := keys.Successor(presented)
-	ctx, cancel := c.Context()
-	defer cancel()
 	reused := replica.ByUser(user.ID, c.Event("token.reused", user.PersonalOrg, replica.KindSession, session.ID))
 	reused.Result = replica.ResultFailure
 	ended := replica.ByUser(user.ID, c.Event("session.ended", user.PersonalOrg, replica.KindSession, session.ID, "reason", endTokenReused))
@@ -123,7 +121,7 @@ func (s *Service) renew(c *edge.Call, keys *credential.Secrets, presented creden
 		cmd.OrganizationID = chosen
 		cmd.ChoiceAudit = []state.AuditEvent{replica.ByUser(user.ID, c.Event("session.switched", chosen, replica.KindSession, session.ID))}
 	}
-	res, err := s.cfg.Cluster.Propose(ctx, cmd)
+	res, err := c.Propose(cmd)
 	if replica.RefusedWith(err, state.CodeNotFound) {
 		if chosen == "" {
 			return nil, membershipEnded(user)
@@ -181,13 +179,11 @@ func (s *Service) handleLogout(c *edge.Call) error {
 }
 
 func (s *Service) endSession(c *edge.Call, sessionID, reason string) error {
-	ctx, cancel := c.Context()
-	defer cancel()
 	events, err := s.signedOut(c, replica.KindSession, sessionID, reason)
 	if err != nil {
 		return err
 	}
-	_, err = s.cfg.Cluster.Propose(ctx, state.EndSession{
+	_, err = c.Propose(state.EndSession{
 		SessionID: sessionID, UserID: c.Principal.UserID, At: c.Now.UnixMilli(), Reason: reason,
 		Audit: events,
 	})
@@ -199,13 +195,11 @@ func (s *Service) endSession(c *edge.Call, sessionID, reason string) error {
 
 func (s *Service) handleLogoutAll(c *edge.Call) error {
 	c.Browser().DropCookies()
-	ctx, cancel := c.Context()
-	defer cancel()
 	events, err := s.signedOut(c, replica.KindUser, c.Principal.UserID, endLogoutAll)
 	if err != nil {
 		return err
 	}
-	_, err = s.cfg.Cluster.Propose(ctx, state.EndSessions{
+	_, err = c.Propose(state.EndSessions{
 		UserID: c.Principal.UserID, At: c.Now.UnixMilli(), Reason: endLogoutAll,
 		Audit: events,
 	})

@@ -107,9 +107,7 @@ func (s *Service) handleLogin(c *edge.Call) error {
 	if once == "" {
 		hash = s.renewHash(c, user, hash, req.Password, found)
 	}
-	ctx, cancel := c.Context()
-	defer cancel()
-	_, err = s.cfg.Cluster.Propose(ctx, state.StartSession{Replaced: Replaced(c, user), FactorAt: user.FactorAt, ByPassword: &state.CreateSession{
+	_, err = c.Propose(state.StartSession{Replaced: Replaced(c, user), FactorAt: user.FactorAt, ByPassword: &state.CreateSession{
 		Session: session, MaxSessions: s.cfg.Auth.MaxSessions, PasswordHash: hash,
 		Audit: Created(c, user, &session),
 	}})
@@ -213,9 +211,7 @@ func (s *Service) renewHash(c *edge.Call, user *state.User, hash, secret string,
 	if err != nil {
 		return hash
 	}
-	ctx, cancel := c.Context()
-	defer cancel()
-	if _, err := s.cfg.Cluster.Propose(ctx, state.ReplacePassword{UserID: user.ID, OldHash: hash, NewHash: renewed}); err != nil {
+	if _, err := c.Propose(state.ReplacePassword{UserID: user.ID, OldHash: hash, NewHash: renewed}); err != nil {
 		// The change may have been applied despite the error, or another sign-in may have renewed the hash first.
 		if now, err := s.cfg.State.User(user.ID); err == nil && now != nil && now.PasswordHash != hash {
 			if now.PasswordHash == renewed {

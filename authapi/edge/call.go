@@ -15,6 +15,7 @@ import (
 	"sluice/authapi/replica/waiting"
 	"sluice/authapi/traffic/requestlog"
 	"sluice/authapi/web/header"
+	"sluice/raftfsm/state"
 )
 
 // Call is one request on its way through a handler. It lives as long as the handler: nothing in it, and no bytes of
@@ -99,6 +100,13 @@ func (c *Call) Context() (context.Context, context.CancelFunc) {
 	}
 	parent = replica.WithChanges(parent, c.changes)
 	return context.WithTimeout(replica.WithLevelGuard(parent, replica.KeepLevel), c.edge.cfg.HandlerTimeout)
+}
+
+// Propose calls [replica.Client.Propose] with a new [Call.Context].
+func (c *Call) Propose(cmd state.Command) (state.Result, error) {
+	ctx, cancel := c.Context()
+	defer cancel()
+	return c.edge.cfg.Cluster.Propose(ctx, cmd)
 }
 
 // Watch makes w watch the commands that are proposed with a later [Call.Context].

@@ -63,7 +63,7 @@ type Membership struct {
 	Role     string  `json:"role"`
 }
 
-// OneTimePassword is the result of ResetPassword and SetOneTimePassword.
+// OneTimePassword is the result of ResetPassword.
 type OneTimePassword struct {
 	UserID    string `json:"user_id"`
 	Username  string `json:"username"`
@@ -116,6 +116,13 @@ func operatorError(err error) error {
 // operatorContext bounds what a call waits for.
 func (s *Service) operatorContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, s.cfg.HandlerTimeout)
+}
+
+// commit proposes a command within the time that a call may wait.
+func (s *Service) commit(ctx context.Context, cmd state.Command) (state.Result, error) {
+	ctx, cancel := s.operatorContext(ctx)
+	defer cancel()
+	return s.cfg.Cluster.Propose(ctx, cmd)
 }
 
 // lookUpUser finds a user by id, user name or e-mail address. The id comes first, because a user name can look like an id.
@@ -243,10 +250,8 @@ func (s *Service) removeFactor(ctx context.Context, by Operator, userID string) 
 	if err != nil || user == nil || user.FactorAt == 0 {
 		return err
 	}
-	ctx, cancel := s.operatorContext(ctx)
-	defer cancel()
 	now := s.cfg.Clock()
-	_, err = s.cfg.Cluster.Propose(ctx, state.SetSecondFactor{
+	_, err = s.commit(ctx, state.SetSecondFactor{
 		UserID: user.ID, OldFactorAt: user.FactorAt, At: now.UnixMilli(),
 		Audit: []state.AuditEvent{by.event(now, account.EventFactorRemoved, user.PersonalOrg, replica.KindUser, user.ID)},
 	})
@@ -279,10 +284,8 @@ func (s *Service) SetPlan(ctx context.Context, by Operator, organizationID, plan
 	if ctx, err = s.withOrganization(ctx, by, org.ID); err != nil {
 		return PlanChange{}, operatorError(err)
 	}
-	ctx, cancel := s.operatorContext(ctx)
-	defer cancel()
 	now := s.cfg.Clock()
-	_, err = s.cfg.Cluster.Propose(ctx, state.SetPlan{
+	_, err = s.commit(ctx, state.SetPlan{
 		OrganizationID: org.ID, Plan: set.StoredPlan(plan), At: now.UnixMilli(),
 		Audit: []state.AuditEvent{by.event(now, "organization.plan_changed", org.ID, replica.KindOrganization, org.ID, "from", set.PlanName(org.Plan), "plan", plan)},
 	})
@@ -304,8 +307,6 @@ func (s *Service) noSuchPlan() string {
 // PutSettings stores a new version of the live settings. changes describes the differences for the audit log. It returns once
 // this node has applied the version. If the version number is not the next one, it returns a *state.Refusal with CodeConflict.
 func (s *Service) PutSettings(ctx context.Context, by Operator, settings state.Settings, changes string) error {
-	ctx, cancel := s.operatorContext(ctx)
-	defer cancel()
 	now := s.cfg.Clock()
 	settings.AppliedAt, settings.Address = now.UnixMilli(), by.Address
 	name := "policy.applied"
@@ -316,17 +317,14 @@ func (s *Service) PutSettings(ctx context.Context, by Operator, settings state.S
 	}
 	digest := sha256.Sum256([]byte(settings.Text))
 	detail = append(detail, "sha256", hex.EncodeToString(digest[:]), "changes", changes, "node", s.cfg.NodeID)
-	_, err := s.cfg.Cluster.Propose(ctx, state.PutSettings{
+	_, err := s.commit(ctx, state.PutSettings{
 		Settings: settings,
 		Audit:    []state.AuditEvent{by.event(now, name, "", replica.KindSettings, strconv.FormatUint(settings.Version, 10), detail...)},
 	})
 	if replica.RefusedWith(err, state.CodeConflict) {
 		return err
 	}
-	if err != nil {
-		return operatorError(err)
-	}
-	return nil
+	return operatorError(err)
 }
 
 // RotateSigningKey replaces the signing key now, whatever the schedule says. The new one signs after KeyLead; tokens of

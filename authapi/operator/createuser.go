@@ -53,9 +53,7 @@ func (s *Service) CreateUser(ctx context.Context, by Operator, username, email s
 	if err != nil {
 		return CreatedUser{}, operatorError(err)
 	}
-	ctx, cancel := s.operatorContext(ctx)
-	defer cancel()
-	_, err = s.cfg.Cluster.Propose(ctx, state.RegisterUser{
+	_, err = s.commit(ctx, state.RegisterUser{
 		User:         user,
 		Take:         take,
 		Organization: state.Organization{ID: org, Name: username, Personal: true, CreatedAt: at, CreatedBy: user.ID},

@@ -85,9 +85,7 @@ func (s *Service) RevokeToken(ctx context.Context, by Operator, r TokenRevocatio
 	if s.cfg.ClockConfirmed() {
 		cmd.PruneBefore = now.Add(-denialKept).UnixMilli()
 	}
-	ctx, cancel := s.operatorContext(ctx)
-	defer cancel()
-	result, err := s.cfg.Cluster.Propose(ctx, cmd)
+	result, err := s.commit(ctx, cmd)
 	if replica.RefusedWith(err, state.CodeNotFound) {
 		err = web.NewProblem(http.StatusNotFound, "not_found", "there is no such revocation; `sluice token revoked` lists them")
 	}

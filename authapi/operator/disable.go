@@ -55,9 +55,7 @@ func (r repair) setUserDisabled(ctx context.Context, name string, disabled bool,
 		detail = []string{"keep_seller_keys", strconv.FormatBool(*keepSellerKeys)}
 	}
 	cmd.Audit = r.audit(event, user.PersonalOrg, replica.KindUser, user.ID, detail...)
-	ctx, cancel := r.operatorContext(ctx)
-	defer cancel()
-	if _, err := r.cfg.Cluster.Propose(ctx, cmd); err != nil {
+	if _, err := r.commit(ctx, cmd); err != nil {
 		return User{}, operatorError(err)
 	}
 	if user, err = r.cfg.State.User(user.ID); err != nil {

@@ -147,15 +147,11 @@ func (s *Service) proposeForKey(ctx context.Context, note string, gone error, cm
 	if err := checkNote(note); err != nil {
 		return err
 	}
-	ctx, cancel := s.operatorContext(ctx)
-	defer cancel()
-	switch _, err := s.cfg.Cluster.Propose(ctx, cmd); {
-	case replica.RefusedWith(err, state.CodeNotFound), replica.RefusedWith(err, state.CodeForbidden):
+	_, err := s.commit(ctx, cmd)
+	if replica.RefusedWith(err, state.CodeNotFound) || replica.RefusedWith(err, state.CodeForbidden) {
 		return gone
-	case err != nil:
-		return operatorError(err)
 	}
-	return nil
+	return operatorError(err)
 }
 
 // changedKey reads a key that this node has just changed. It needs no leader, so an election cannot lose the secret.

@@ -27,14 +27,12 @@ func (s *Service) SetKeyLimit(ctx context.Context, by Operator, name string, lim
 	if err != nil {
 		return Key{}, operatorError(err)
 	}
-	ctx, cancel := s.operatorContext(ctx)
-	defer cancel()
 	limit = *organization.RateLimitOf(limit.Limit, limit.RateWindow()) // the event has "1m" as seconds
 	detail := noted(note, "changed", "rate_limit", "limit", strconv.FormatInt(limit.Limit, 10), "window_seconds", strconv.FormatInt(limit.WindowSeconds, 10))
 	if limit.Window != "" {
 		detail = append(detail, "window", calendar.Window(limit.RateWindow()).String())
 	}
-	_, err = s.cfg.Cluster.Propose(ctx, state.SetKeyLimit{KeyID: key.ID, RateLimit: limit.Limit, RateWindow: limit.RateWindow(), Audit: []state.AuditEvent{
+	_, err = s.commit(ctx, state.SetKeyLimit{KeyID: key.ID, RateLimit: limit.Limit, RateWindow: limit.RateWindow(), Audit: []state.AuditEvent{
 		by.event(s.cfg.Clock(), "api_key.updated", key.OrganizationID, replica.KindKey, key.ID, detail...),
 	}})
 	if err != nil {

@@ -289,11 +289,10 @@ func (s *Service) RevokeKeys(ctx context.Context, by Operator, organizationID, n
 		}
 		after = keys[len(keys)-1].ID
 		keys = slices.DeleteFunc(keys, func(k state.APIKey) bool { return k.RevokedAt != 0 }) // they ended with the key that made them
-		for len(keys) > 0 {
-			n := min(revokesAtOnce, len(keys))
-			failures, times := make([]error, n), make([]int64, n)
+		for keys := range slices.Chunk(keys, revokesAtOnce) {
+			failures, times := make([]error, len(keys)), make([]int64, len(keys))
 			var wg sync.WaitGroup
-			for i := range n {
+			for i := range keys {
 				wg.Go(func() {
 					failures[i] = s.revokeForOperator(ctx, by, &keys[i], note, revocationKind{amongAll: true, run: run})
 					if failures[i] == nil {
@@ -311,7 +310,6 @@ func (s *Service) RevokeKeys(ctx context.Context, by Operator, organizationID, n
 					return done, operatorError(err)
 				}
 			}
-			keys = keys[n:]
 		}
 	}
 }

@@ -166,17 +166,12 @@ func (s *Service) EndSession(ctx context.Context, by Operator, id, note string) 
 	if err != nil || user == nil {
 		return err
 	}
-	ctx, cancel := s.operatorContext(ctx)
-	defer cancel()
 	now := s.cfg.Clock()
-	_, err = s.cfg.Cluster.Propose(ctx, state.EndSession{
+	_, err = s.commit(ctx, state.EndSession{
 		SessionID: id, UserID: session.UserID, At: now.UnixMilli(), Reason: account.EndRevoked,
 		Audit: []state.AuditEvent{by.event(now, "session.ended", user.PersonalOrg, replica.KindSession, id, noted(note, "reason", account.EndRevoked)...)},
 	})
-	if err != nil {
-		return operatorError(err)
-	}
-	return nil
+	return operatorError(err)
 }
 
 func checkNote(note string) error {

@@ -28,9 +28,7 @@ func (r repair) propose(ctx context.Context, cmd state.Command) error {
 	if err := checkNote(r.note); err != nil {
 		return err
 	}
-	ctx, cancel := r.operatorContext(ctx)
-	defer cancel()
-	_, err := r.cfg.Cluster.Propose(ctx, cmd)
+	_, err := r.commit(ctx, cmd)
 	return operatorError(err)
 }
 

@@ -102,8 +102,6 @@ func (s *Service) UseSecretsKey() error {
 // RotateSecretsKey switches the cluster to a new key for secrets at rest. seal encrypts under that key, and name identifies it
 // in the audit log. The caller must check that every node holds the key. Maintain re-encrypts the existing secrets.
 func (s *Service) RotateSecretsKey(ctx context.Context, by Operator, name string, seal func(purpose string, plaintext []byte) ([]byte, error)) error {
-	ctx, cancel := s.operatorContext(ctx)
-	defer cancel()
 	secrets, err := s.cfg.State.ClusterSecrets()
 	if err != nil {
 		return err
@@ -116,7 +114,7 @@ func (s *Service) RotateSecretsKey(ctx context.Context, by Operator, name string
 		return err
 	}
 	now := s.cfg.Clock()
-	_, err = s.cfg.Cluster.Propose(ctx, state.RotateSecretsKey{
+	_, err = s.commit(ctx, state.RotateSecretsKey{
 		OldCheck: secrets.SealedCheck, NewCheck: check,
 		Audit: []state.AuditEvent{by.event(now, "secrets_key.rotated", "", replica.KindSecretsKey, name)},
 	})

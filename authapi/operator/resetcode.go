@@ -35,12 +35,10 @@ func (s *Service) IssueResetCode(ctx context.Context, by Operator, name string) 
 	case user.Email == "":
 		return ResetCode{}, web.NewProblem(http.StatusConflict, "conflict", "the account has no e-mail address; set a one-time password instead")
 	}
-	ctx, cancel := s.operatorContext(ctx)
-	defer cancel()
 	now := s.cfg.Clock()
 	code, issued := account.NewResetCode(user, now)
 	event := by.event(now, account.EventResetCodeIssued, user.PersonalOrg, replica.KindUser, user.ID)
-	if _, err := s.cfg.Cluster.Propose(ctx, state.UseOnce{Once: issued, Audit: []state.AuditEvent{event}}); err != nil {
+	if _, err := s.commit(ctx, state.UseOnce{Once: issued, Audit: []state.AuditEvent{event}}); err != nil {
 		return ResetCode{}, operatorError(err)
 	}
 	return ResetCode{UserID: user.ID, Username: user.Username, Email: user.Email, Code: code, ExpiresAt: web.FormatTime(issued.ExpiresAt)}, nil

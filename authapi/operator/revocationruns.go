@@ -40,9 +40,7 @@ func (run revocationRun) stored() int64 {
 
 // startRun records a run, and returns its start. It returns 0 for a default organization that is not stored yet.
 func (s *Service) startRun(ctx context.Context, organizationID string) (int64, error) {
-	ctx, cancel := s.operatorContext(ctx)
-	defer cancel()
-	result, err := s.cfg.Cluster.Propose(ctx, state.StartRevocationRun{OrganizationID: organizationID})
+	result, err := s.commit(ctx, state.StartRevocationRun{OrganizationID: organizationID})
 	if replica.RefusedWith(err, state.CodeNotFound) {
 		return 0, nil
 	}

@@ -139,9 +139,7 @@ func (s *Service) handleUnlink(c *edge.Call) error {
 	if !usable {
 		return &state.Refusal{Code: state.CodeLastSignIn}
 	}
-	ctx, cancel := c.Context()
-	defer cancel()
-	_, err = s.cfg.Cluster.Propose(ctx, state.UnlinkIdentity{
+	_, err = c.Propose(state.UnlinkIdentity{
 		UserID: user.ID, Provider: name, At: c.Now.UnixMilli(),
 		Audit: []state.AuditEvent{c.Event(account.EventIdentityUnlinked, user.PersonalOrg, replica.KindUser, user.ID, "provider", name, "subject", subject)},
 	})

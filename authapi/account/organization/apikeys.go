@@ -130,9 +130,7 @@ func (s *Service) handleCreateKey(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.Context()
-	defer cancel()
-	res, err := s.cfg.Cluster.Propose(ctx, state.CreateKey{
+	res, err := c.Propose(state.CreateKey{
 		Key: key, Actor: Actor(c, OpManageKeys, key.Scopes...), Idempotency: record,
 		Audit: []state.AuditEvent{c.Event("api_key.created", key.OrganizationID, replica.KindKey, key.ID, CreatedDetail(&key)...)},
 	})
@@ -391,9 +389,7 @@ func (s *Service) handleUpdateKey(c *edge.Call) error {
 		return err
 	}
 	descendants := ReadDescendants(s.cfg.State, key, c.Now)
-	ctx, cancel := c.Context()
-	defer cancel()
-	if _, err := s.cfg.Cluster.Propose(ctx, cmd); err != nil {
+	if _, err := c.Propose(cmd); err != nil {
 		return err
 	}
 	if key, err = s.cfg.State.Key(key.ID); err != nil {
@@ -540,9 +536,7 @@ func (s *Service) handleDeleteKey(c *edge.Call) error {
 	case keep == "" && key.Owner == "":
 		cmd = state.RevokeKeyAndSuspend(revoke)
 	}
-	ctx, cancel := c.Context()
-	defer cancel()
-	if _, err = s.cfg.Cluster.Propose(ctx, cmd); err != nil {
+	if _, err = c.Propose(cmd); err != nil {
 		return err
 	}
 	if key.RevokedAt != 0 { // the call has only kept the key from coming back, and a revoked key is gone for its caller

@@ -47,9 +47,7 @@ func (s *Service) invite(c *edge.Call, once *idempotency.Once, i state.Invitatio
 	if err != nil {
 		return state.Result{}, nil, err
 	}
-	ctx, cancel := c.Context()
-	defer cancel()
-	res, err := s.cfg.Cluster.Propose(ctx, state.Invite{
+	res, err := c.Propose(state.Invite{
 		Invitation: i, Audit: []state.AuditEvent{invitationEvent(c, "invitation.created", &i)}, Idempotency: record,
 	})
 	return res, answer, err
@@ -333,9 +331,7 @@ func (s *Service) handleAcceptInvitation(c *edge.Call) error {
 	}
 	m := state.Membership{OrganizationID: i.OrganizationID, UserID: c.Principal.UserID, Role: i.Role, CreatedAt: c.Now.UnixMilli()}
 	event := c.Event("member.added", m.OrganizationID, replica.KindUser, m.UserID, "role", m.Role, "invited_by", i.By.UserID+i.By.KeyID)
-	ctx, cancel := c.Context()
-	defer cancel()
-	_, err = s.cfg.Cluster.Propose(ctx, state.AcceptInvitation{Membership: m, ByAddress: i.Email != "", Audit: []state.AuditEvent{event}})
+	_, err = c.Propose(state.AcceptInvitation{Membership: m, ByAddress: i.Email != "", Audit: []state.AuditEvent{event}})
 	if replica.RefusedWith(err, state.CodeForbidden) {
 		return web.NewProblem(http.StatusConflict, "conflict",
 			"the sender can no longer give the role, or the user has left the organization since; ask for a new invitation")
@@ -399,9 +395,7 @@ func (s *Service) handleWithdrawInvitation(c *edge.Call) error {
 }
 
 func (s *Service) endInvitation(c *edge.Call, i *state.Invitation, event state.AuditEvent) error {
-	ctx, cancel := c.Context()
-	defer cancel()
-	_, err := s.cfg.Cluster.Propose(ctx, state.EndInvitation{
+	_, err := c.Propose(state.EndInvitation{
 		OrganizationID: i.OrganizationID, UserID: i.Invitee(), Actor: Actor(c, opManageMembers), Audit: []state.AuditEvent{event},
 	})
 	return err

@@ -27,9 +27,7 @@ func (s *Service) noteRepetition(c *edge.Call, once *idempotency.Once, res state
 	}
 	events := []state.AuditEvent{c.Event("api_key.shown", org, replica.KindKey, key.ID)}
 	var cmd state.Command = state.RepeatSecret{KeyID: key.ID, Actor: actor, Audit: events}
-	ctx, cancel := c.Context()
-	defer cancel()
-	if _, err := s.cfg.Cluster.Propose(ctx, cmd); !replica.RefusedWith(err, state.CodeNotFound) { // a revoked key's secret opens nothing
+	if _, err := c.Propose(cmd); !replica.RefusedWith(err, state.CodeNotFound) { // a revoked key's secret opens nothing
 		return err
 	}
 	return nil

@@ -126,11 +126,9 @@ func (s *Service) handleRotateKey(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.Context()
-	defer cancel()
 	cmd.NewHash, cmd.NewPrefix, cmd.At, cmd.PreviousUntil, cmd.Idempotency = hash[:], prefix, at, previousUntil, record
 	cmd.Audit = []state.AuditEvent{c.Event("api_key.rotated", key.OrganizationID, replica.KindKey, key.ID, "grace_period_seconds", fmt.Sprint(grace))}
-	res, err := s.cfg.Cluster.Propose(ctx, cmd)
+	res, err := c.Propose(cmd)
 	if replica.RefusedWith(err, state.CodeConflict) && expired != nil {
 		return expired
 	}

@@ -235,9 +235,7 @@ func (s *Service) handleAddMember(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.Context()
-	defer cancel()
-	res, err := s.cfg.Cluster.Propose(ctx, state.AddMember{
+	res, err := c.Propose(state.AddMember{
 		Membership: m, Actor: Actor(c, opManageMembers), Idempotency: record,
 		Audit: []state.AuditEvent{c.Event("member.added", a.org.ID, replica.KindUser, user.ID, "role", m.Role)},
 	})
@@ -270,9 +268,7 @@ func (s *Service) handleUpdateMember(c *edge.Call) error {
 	if err := web.InvalidFields(CheckRole(req.Role, nil)); err != nil {
 		return err
 	}
-	ctx, cancel := c.Context()
-	defer cancel()
-	_, err = s.cfg.Cluster.Propose(ctx, state.UpdateMember{
+	_, err = c.Propose(state.UpdateMember{
 		OrganizationID: a.org.ID, UserID: m.UserID, Role: req.Role, Actor: Actor(c, opManageMembers), At: c.Now.UnixMilli(),
 		Audit: []state.AuditEvent{c.Event("member.updated", a.org.ID, replica.KindUser, m.UserID, "from", m.Role, "role", req.Role)},
 	})
@@ -299,9 +295,7 @@ func (s *Service) handleRemoveMember(c *edge.Call) error {
 	if err := mayGive(c, a, m.Role); err != nil {
 		return err
 	}
-	ctx, cancel := c.Context()
-	defer cancel()
-	_, err = s.cfg.Cluster.Propose(ctx, state.RemoveMember{
+	_, err = c.Propose(state.RemoveMember{
 		OrganizationID: a.org.ID, UserID: m.UserID, Actor: Actor(c, op), At: c.Now.UnixMilli(),
 		Audit: []state.AuditEvent{c.Event("member.removed", a.org.ID, replica.KindUser, m.UserID, "role", m.Role)},
 	})

@@ -105,9 +105,7 @@ func (s *Service) handleCreateOrganization(c *edge.Call) error {
 	if cmd.Idempotency, err = once.Record(http.StatusCreated, answer); err != nil {
 		return err
 	}
-	ctx, cancel := c.Context()
-	defer cancel()
-	res, err := s.cfg.Cluster.Propose(ctx, cmd)
+	res, err := c.Propose(cmd)
 	if err != nil {
 		return err
 	}
@@ -200,9 +198,7 @@ func (s *Service) handleUpdateOrganization(c *edge.Call) error {
 	}
 	if detail != nil {
 		cmd.Audit = []state.AuditEvent{c.Event("organization.updated", a.org.ID, replica.KindOrganization, a.org.ID, detail...)}
-		ctx, cancel := c.Context()
-		defer cancel()
-		if _, err := s.cfg.Cluster.Propose(ctx, cmd); err != nil {
+		if _, err := c.Propose(cmd); err != nil {
 			return err
 		}
 	}
@@ -224,9 +220,7 @@ func (s *Service) handleDeleteOrganization(c *edge.Call) error {
 	if a.org.Seller {
 		return SellerNotDeleted(a.org.ID)
 	}
-	ctx, cancel := c.Context()
-	defer cancel()
-	_, err = s.cfg.Cluster.Propose(ctx, state.DeleteOrg{
+	_, err = c.Propose(state.DeleteOrg{
 		OrganizationID: a.org.ID, Actor: Actor(c, OpDeleteOrganization), At: c.Now.UnixMilli(),
 		Audit: []state.AuditEvent{c.Event("organization.deleted", a.org.ID, replica.KindOrganization, a.org.ID, "name", a.org.Name)},
 	})
@@ -273,9 +267,7 @@ func (s *Service) handleTransferOrganization(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.Context()
-	defer cancel()
-	res, err := s.cfg.Cluster.Propose(ctx, state.TransferOrg{
+	res, err := c.Propose(state.TransferOrg{
 		OrganizationID: a.org.ID, ToUserID: user.ID, Actor: Actor(c, opTransferOrganization), At: c.Now.UnixMilli(), Idempotency: record,
 		Audit: []state.AuditEvent{c.Event("organization.transferred", a.org.ID, replica.KindOrganization, a.org.ID, "from", c.Principal.UserID, "to", user.ID)},
 	})
