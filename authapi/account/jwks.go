@@ -3,9 +3,9 @@ package account
 import (
 	"encoding/json"
 	"net/http"
-	"slices"
 	"time"
 
+	"sluice/authapi/base/distinct"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 	"sluice/authapi/web"
@@ -68,9 +68,7 @@ func (s *Service) handleOpenIDMetadata(c *edge.Call) error {
 		if alg == credential.AlgHS256 {
 			alg = credential.AlgES256 // of the key that the JWKS lists for it
 		}
-		if !slices.Contains(m.IDTokenAlgs, alg) {
-			m.IDTokenAlgs = append(m.IDTokenAlgs, alg)
-		}
+		m.IDTokenAlgs = distinct.Append(m.IDTokenAlgs, alg)
 	}
 	return writeDocument(c, m)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/base/distinct"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 	"sluice/authapi/web/header"
@@ -94,9 +95,7 @@ func (e *Edge) ReadsHeader(name string) bool {
 func (e *Edge) IdentityHeaderNames() []string {
 	names := slices.Clone(e.identity.All)
 	for _, name := range e.cfg.Credentials.Issuers().Headers() {
-		if !slices.Contains(names, name.Text) {
-			names = append(names, name.Text)
-		}
+		names = distinct.Append(names, name.Text)
 	}
 	return names
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/base/distinct"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
@@ -106,9 +107,7 @@ func (doc *resourceMetadata) nameIssuers(audiences []policy.Audience) {
 		doc.Resource = audiences[0].Name
 	}
 	for _, a := range audiences {
-		if !slices.Contains(doc.Servers, a.Issuer) {
-			doc.Servers = append(doc.Servers, a.Issuer)
-		}
+		doc.Servers = distinct.Append(doc.Servers, a.Issuer)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"sluice/authapi/account/organization"
+	"sluice/authapi/base/distinct"
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
 	"sluice/authapi/replica"
@@ -286,9 +287,7 @@ func (s *Service) ResetLimits(ctx context.Context, by Operator, subject policy.S
 		for _, b := range buckets {
 			c := b.Charge()
 			cmd.Buckets = append(cmd.Buckets, policy.ResetTarget(b.Policy, &c))
-			if !slices.Contains(names, b.Policy) {
-				names = append(names, b.Policy)
-			}
+			names = distinct.Append(names, b.Policy)
 		}
 		cmd.Audit = []state.AuditEvent{by.event(now, "limit.reset", subject.OrganizationID, subject.Kind, subject.ID,
 			"policies", strings.Join(names, ", "), "node", s.cfg.NodeID)}

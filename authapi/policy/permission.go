@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/base/distinct"
 	"sluice/raftfsm/state"
 )
 
@@ -39,9 +40,7 @@ func (c *Catalog) CheckScopes(scopes []string) (clean []string, wrong string) {
 			return nil, fmt.Sprintf("%q is not a scope: it must be <resource>:<action> or <resource>:*, with a resource of %s; "+
 				"a key needs no scope for rules that name none", scope, offered)
 		}
-		if !slices.Contains(clean, scope) {
-			clean = append(clean, scope)
-		}
+		clean = distinct.Append(clean, scope)
 	}
 	return clean, ""
 }

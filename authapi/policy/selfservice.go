@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/base/distinct"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -22,12 +23,7 @@ func (c *Catalog) UseSelfService(list *[]string) {
 	if list == nil {
 		return
 	}
-	c.selfService = []string{}
-	for _, scope := range *list {
-		if !slices.Contains(c.selfService, scope) {
-			c.selfService = append(c.selfService, scope)
-		}
-	}
+	c.selfService = distinct.Append([]string{}, *list...)
 	c.selfServiceSetting = web.NewSetting("scopes.self_service", c.selfService)
 }
 

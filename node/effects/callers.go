@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/base/distinct"
 	"sluice/authapi/credential"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
@@ -124,11 +125,11 @@ func (c *comparison) callers(a *area, method string) (all []caller) {
 			continue
 		}
 		if rule := r.Requirement([]byte(method)).Rule; rule != nil {
-			rules, scopes = append(rules, rule), addNew(scopes, rule.Text)
+			rules, scopes = append(rules, rule), distinct.Append(scopes, rule.Text)
 		}
 	}
 	if len(scopes) > 2 { // only a caller with the scopes of both rules gets in under both
-		scopes = addNew(scopes, strings.Join(addNew(strings.Fields(scopes[1]), strings.Fields(scopes[2])...), " "))
+		scopes = distinct.Append(scopes, strings.Join(distinct.Append(strings.Fields(scopes[1]), strings.Fields(scopes[2])...), " "))
 	}
 	add := func(who class, values box) { all = append(all, values.callers(who)...) }
 	add(class{kind: visitor}, box{})
@@ -145,7 +146,7 @@ func (c *comparison) callers(a *area, method string) (all []caller) {
 		for _, v := range c.versions {
 			for _, s := range v.Issuers {
 				if s.Issuer == who.issuer {
-					values[byIssuerClaims] = addNew(values[byIssuerClaims], c.claims.add(s.Require)...)
+					values[byIssuerClaims] = distinct.Append(values[byIssuerClaims], c.claims.add(s.Require)...)
 				}
 				if s.Issuer == who.issuer && (s.Claims.Plan != "" || s.Seller != "") {
 					values[byPlan] = c.plans
@@ -155,7 +156,7 @@ func (c *comparison) callers(a *area, method string) (all []caller) {
 		for _, rule := range rules {
 			for _, table := range slices.Concat(rule.Require...) {
 				if table.Covers(who.issuer, who.audience) {
-					values[byClaims] = addNew(values[byClaims], c.claims.add(requiredClaims(&table))...)
+					values[byClaims] = distinct.Append(values[byClaims], c.claims.add(requiredClaims(&table))...)
 				}
 			}
 		}
@@ -183,21 +184,11 @@ func (b *box) callers(of class) []caller {
 	return list
 }
 
-// addNew appends the values that list lacks.
-func addNew[T comparable](list []T, values ...T) []T {
-	for _, value := range values {
-		if !slices.Contains(list, value) {
-			list = append(list, value)
-		}
-	}
-	return list
-}
-
 // audiences returns a class for each audience of each issuer.
 func (c *comparison) audiences() (list []class) {
 	for _, v := range c.versions {
 		for _, a := range v.set.Audiences() {
-			list = addNew(list, class{issuerToken, a.Issuer, a.Name})
+			list = distinct.Append(list, class{issuerToken, a.Issuer, a.Name})
 		}
 	}
 	slices.SortFunc(list, func(a, b class) int {
@@ -208,7 +199,7 @@ func (c *comparison) audiences() (list []class) {
 
 func (c *comparison) issuers() (names []string) {
 	for _, who := range c.audiences() {
-		names = addNew(names, who.issuer)
+		names = distinct.Append(names, who.issuer)
 	}
 	return names
 }
@@ -231,7 +222,7 @@ func (sets claimSets) add(table map[string][]string) (keys []string) {
 			claims[name] = []string{matching(accepted)}
 		}
 		key := strings.Join(texts, ", ")
-		sets[key], keys = claims, addNew(keys, key)
+		sets[key], keys = claims, distinct.Append(keys, key)
 	}
 	token("", "")
 	for _, name := range names {
@@ -273,7 +264,7 @@ func (c *comparison) places(a *area, k kind) (list []string) {
 	for _, place := range slices.Concat(read...) {
 		common := !slices.ContainsFunc(read, func(places []string) bool { return !slices.Contains(places, place) })
 		if !common || !hasCommon {
-			list = addNew(list, place)
+			list = distinct.Append(list, place)
 		}
 		hasCommon = hasCommon || common
 	}
@@ -295,9 +286,9 @@ func placesOf(r *route.Route, k kind) (places []string) {
 	for _, place := range listed {
 		switch lower := strings.ToLower(place); {
 		case lower == "authorization", lower == "header:authorization", lower == "scheme:bearer":
-			places = addNew(places, placeBearer)
+			places = distinct.Append(places, placeBearer)
 		case k.hasKey() || place != placeKey:
-			places = addNew(places, place)
+			places = distinct.Append(places, place)
 		}
 	}
 	if r.Cookies && k.hasSession() {
@@ -356,7 +347,7 @@ func distinctAddresses(named []netip.Prefix, lists [][]netip.Prefix) []origin {
 			case i < 0:
 				found, members, networks = append(found, origin{address: address}), append(members, membership(address)), append(networks, []string{networkText(p)})
 			case i > 0 && !slices.ContainsFunc(named, func(inner netip.Prefix) bool { return inner.Bits() > p.Bits() && inner.Contains(address) }):
-				networks[i] = addNew(networks[i], networkText(p))
+				networks[i] = distinct.Append(networks[i], networkText(p))
 			}
 		}
 	}

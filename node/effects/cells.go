@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/base/distinct"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 	"sluice/authapi/issuer"
@@ -219,7 +220,7 @@ func (c *comparison) sample(a *area, method string) *sampled {
 	}
 	for _, p := range s.pairs {
 		if p.after.admitted() {
-			a.used = addNew(a.used, method)
+			a.used = distinct.Append(a.used, method)
 		}
 		for _, l := range p.after.limits {
 			c.counting[l.Stored] = true

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/base/distinct"
 	"sluice/authapi/policy/route"
 	"sluice/raftfsm/state"
 )
@@ -88,9 +89,9 @@ func (a admitted) split(selects func(*caller) bool, kept ...trait) (yes, no [][t
 			who[t] = p.caller.traits[t]
 		}
 		if result := a.cell(p); result.admitted() || result.lacksBalance() {
-			yes = addNew(yes, who)
+			yes = distinct.Append(yes, who)
 		} else {
-			no = addNew(no, who)
+			no = distinct.Append(no, who)
 		}
 	}
 	return yes, slices.DeleteFunc(no, func(who [traits]string) bool { return slices.Contains(yes, who) })
@@ -137,7 +138,7 @@ func (c *comparison) access(s *sampled, version int, people []*person) *access {
 	}
 	places := usualPlaces
 	if r := s.area.routes[version]; r != nil {
-		places = addNew(placesOf(&v.Routes[r.Index], accountKey), placesOf(&v.Routes[r.Index], accountSession)...)
+		places = distinct.Append(placesOf(&v.Routes[r.Index], accountKey), placesOf(&v.Routes[r.Index], accountSession)...)
 		slices.Sort(places)
 	}
 	found.places = fact{topic: topicPlaces, value: cmp.Or(placesText(places), "nowhere"), usual: slices.Equal(places, usualPlaces), pairs: found.needs.pairs}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/base/distinct"
 	"sluice/authapi/policy"
 )
 
@@ -235,7 +236,7 @@ func (m *merger) placesText(part []*area) string {
 		case is != nil && slices.Contains(part, m.after.home[is]):
 			continue // it is a part of that route
 		}
-		ends, names[end] = addNew(ends, end), addNew(names[end], name)
+		ends, names[end] = distinct.Append(ends, end), distinct.Append(names[end], name)
 	}
 	var texts []string
 	for _, end := range ends {

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+
+	"sluice/authapi/base/distinct"
 )
 
 // This file says what a line is, and merges equal lines: first their callers, and then their requests.
@@ -185,7 +187,7 @@ func (m *merger) add(s *sampled) {
 	for _, f := range m.findings(s, people) {
 		r := m.join(newRow(s, f, people), s.area)
 		r.named, r.remark = r.named || f.named, cmp.Or(r.remark, f.remark)
-		r.olds, r.methods[s.area] = addNew(r.olds, f.was), addNew(r.methods[s.area], s.method)
+		r.olds, r.methods[s.area] = distinct.Append(r.olds, f.was), distinct.Append(r.methods[s.area], s.method)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/base/distinct"
 	"sluice/authapi/policy"
 	"sluice/raftfsm/state"
 )
@@ -80,7 +81,7 @@ func addBox(list []box, b box, t int) []box {
 		if list[i][t] == nil || b[t] == nil {
 			list[i][t] = nil
 		} else {
-			list[i][t] = addNew(list[i][t], b[t]...)
+			list[i][t] = distinct.Append(list[i][t], b[t]...)
 		}
 		return list
 	}
@@ -89,7 +90,7 @@ func addBox(list []box, b box, t int) []box {
 
 func valuesOf(callers [][traits]string, t trait) (values []string) {
 	for _, who := range callers {
-		values = addNew(values, who[t])
+		values = distinct.Append(values, who[t])
 	}
 	slices.Sort(values)
 	return values

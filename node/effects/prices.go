@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/base/distinct"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/price"
 	"sluice/authapi/traffic/requestlog"
@@ -170,12 +171,12 @@ func (p *priced) unpriced() value {
 		if !readsTokens || q.usage > statesIfAsked {
 			continue
 		}
-		all = addNew(all, r)
+		all = distinct.Append(all, r)
 		switch {
 		case q.basis == requestlog.BasisDefault:
-			byDefault = addNew(byDefault, r)
+			byDefault = distinct.Append(byDefault, r)
 		case q.units == 0 && q.basis != requestlog.BasisFixed:
-			free = addNew(free, r)
+			free = distinct.Append(free, r)
 		}
 	}
 	if byDefault == nil && free == nil {
@@ -194,7 +195,7 @@ func (c *comparison) priceLines(old, now *priced) (lines []remarked) {
 	for _, p := range []*priced{now, old} {
 		if p != nil && p.Tagged {
 			for _, row := range p.Prices.Tagged {
-				tags = addNew(tags, row.Tags...)
+				tags = distinct.Append(tags, row.Tags...)
 			}
 		}
 	}
@@ -281,14 +282,14 @@ func bothQuotes(old, now *priced) iter.Seq2[quote, quote] {
 
 // byTag merges the lines of one topic. They are in the order of tags, whose first stands for those that no row lists.
 func byTag(tags []string, lines []line, byModel bool) (merged []remarked) {
-	var distinct []line
+	var different []line
 	named := map[line][]string{}
 	for i, l := range lines {
 		if l != lines[0] {
-			distinct, named[l] = addNew(distinct, l), append(named[l], tags[i])
+			different, named[l] = distinct.Append(different, l), append(named[l], tags[i])
 		}
 	}
-	for _, l := range distinct {
+	for _, l := range different {
 		if l == (line{}) {
 			continue
 		}
@@ -300,7 +301,7 @@ func byTag(tags []string, lines []line, byModel bool) (merged []remarked) {
 		merged = append(merged, remarked{l, remark})
 	}
 	if others := lines[0]; others != (line{}) {
-		if distinct != nil {
+		if different != nil {
 			others.detail = either(byModel, "models", "tags") + " without a row"
 		}
 		merged = append(merged, remarked{line: others})

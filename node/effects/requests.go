@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"slices"
 
+	"sluice/authapi/base/distinct"
 	"sluice/authapi/edge"
 	"sluice/authapi/policy/route"
 )
@@ -61,7 +62,7 @@ func (c *comparison) addMoves(list []*area) []*area {
 		a.isNew, a.arrival = old == nil && a == home, moved && a.routes[oldVersion] != old
 		a.fell = a.routes[oldVersion] != nil && a.routes[oldVersion] != old && !a.isNew
 		if a.arrival && a == home {
-			methods := addNew(slices.Clone(a.methods), from.methods...)
+			methods := distinct.Append(slices.Clone(a.methods), from.methods...)
 			list = append(list, &area{Area: a.Area, index: len(list), routes: []*route.CompiledRoute{old, now}, methods: methods, proxied: a.proxied, origin: from.Area})
 		}
 	}
@@ -129,7 +130,7 @@ func (a *area) addMethods(v *version, r *route.CompiledRoute) {
 	add := func(methods []string, _ *route.Rule) {
 		for _, method := range methods {
 			if method != "*" {
-				a.methods = addNew(a.methods, method)
+				a.methods = distinct.Append(a.methods, method)
 			}
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/base/distinct"
 	"sluice/authapi/edge"
 	"sluice/authapi/gateway"
 	"sluice/authapi/policy"
@@ -125,10 +126,10 @@ func (c *comparison) responses(s *sampled, stored string) (list []response) {
 			fields = append(fields, p.Cost.Header+":")
 		}
 		for _, row := range p.Prices {
-			tags, fields = addNew(tags, row.Tags...), addNew(fields, row.Fields...)
+			tags, fields = distinct.Append(tags, row.Tags...), distinct.Append(fields, row.Fields...)
 		}
 		if fields != nil {
-			fieldLists = addNew(fieldLists, strings.Join(fields, ", "))
+			fieldLists = distinct.Append(fieldLists, strings.Join(fields, ", "))
 		}
 	}
 	for _, tag := range tags {

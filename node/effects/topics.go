@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
+
+	"sluice/authapi/base/distinct"
 )
 
 // This file lists what lines can be about, and which settings each of those shows.
@@ -108,7 +110,7 @@ func (m *merger) shownBy(r *row, a *area) []string {
 		keys = append(keys, "limits.policies."+r.policy)
 	case r.topic == topicBasic:
 		for who := range r.yes {
-			keys = addNew(keys, m.basicLimitKeys(who)...)
+			keys = distinct.Append(keys, m.basicLimitKeys(who)...)
 		}
 	}
 	return keys

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+
+	"sluice/authapi/base/distinct"
 )
 
 // This file compares who gets in. The values of its lines are those of facts.go. Their direction comes from the callers whose admission
@@ -141,7 +143,7 @@ func (c *comparison) addAdmissions(list *findings, s *sampled, old, now *access,
 		// The samples have their accounts already, so no cell shows this.
 		strangers := matches(now.needs.pairs, func(p *pair) bool { return p.caller.isStranger() })
 		changed := either(c.after.Auth.RegistrationClosed, &lost, &gained)
-		*changed = addNew(*changed, strangers...)
+		*changed = distinct.Append(*changed, strangers...)
 	}
 	needsChange, explained := old.needs.value != now.needs.value, []*pair(nil)
 	for i := range now.details {

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"sluice/authapi/base/distinct"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/limiter"
@@ -180,7 +181,7 @@ func visitorLimitText(pairs []*pair) string {
 		case len(limits) > 0 && limits[0].Basic:
 			limit = limitText(&limits[0])
 		default:
-			exempt = addNew(exempt, p.caller.traits[byNetwork])
+			exempt = distinct.Append(exempt, p.caller.traits[byNetwork])
 		}
 	}
 	if limit == "" {
@@ -216,7 +217,7 @@ func responsesText(some, all []response) string {
 		plain.usage, other.streamed = statesTokens, !r.streamed
 		name := either(slices.Contains(some, other), "", either(r.streamed, "streamed ", "unstreamed ")) + r.format
 		if r == plain || !slices.Contains(some, plain) {
-			names = addNew(names, name+usageWords[r.usage])
+			names = distinct.Append(names, name+usageWords[r.usage])
 		}
 	}
 	return either(len(some) == len(all) && some != nil, "all formats", list(names, "and"))

@@ -14,6 +14,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"sluice/authapi/base/distinct"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 	"sluice/authapi/web"
@@ -279,9 +280,7 @@ func readNetworks(raw json.RawMessage) (networks state.Networks, wrong string) {
 		case err != nil:
 			return "", err.Error()
 		}
-		if !slices.Contains(list, prefix.String()) {
-			list = append(list, prefix.String())
-		}
+		list = distinct.Append(list, prefix.String())
 	}
 	return state.Networks(strings.Join(list, " ")), ""
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/base/distinct"
 	"sluice/authapi/policy/price"
 	"sluice/authapi/web"
 	"sluice/limiter"
@@ -412,9 +413,7 @@ func (r *CompiledRoute) Allow() string {
 	var names []string
 	for _, p := range r.rules {
 		for _, name := range p.methods {
-			if !slices.Contains(names, name) {
-				names = append(names, name)
-			}
+			names = distinct.Append(names, name)
 			if name == http.MethodGet && !slices.Contains(names, http.MethodHead) {
 				names = append(names, http.MethodHead)
 			}

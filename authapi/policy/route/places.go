@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"sluice/authapi/base/distinct"
 	"sluice/authapi/web"
 	"sluice/authapi/web/header"
 )
@@ -175,9 +176,7 @@ func (p *Places) AllHeaders() (names []string) {
 		names = append(names, "Authorization")
 	}
 	for _, name := range p.Headers() {
-		if canonical := http.CanonicalHeaderKey(name); !slices.Contains(names, canonical) {
-			names = append(names, canonical)
-		}
+		names = distinct.Append(names, http.CanonicalHeaderKey(name))
 	}
 	return names
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/base/distinct"
 	"sluice/authapi/web"
 	"sluice/authapi/web/header"
 )
@@ -326,12 +327,7 @@ func (r *Rule) and(another *Rule) *Rule {
 	both.cookies, both.Setting = r.cookies && another.cookies, r.Setting.And(another.Setting)
 	both.plans, both.environments = common(r.plans, another.plans), common(r.environments, another.environments)
 	both.Require, both.NeedsAdmission = slices.Concat(r.Require, another.Require), r.NeedsAdmission || another.NeedsAdmission
-	both.Scopes = slices.Clone(r.Scopes)
-	for _, scope := range another.Scopes {
-		if !slices.Contains(both.Scopes, scope) {
-			both.Scopes = append(both.Scopes, scope)
-		}
-	}
+	both.Scopes = distinct.Append(slices.Clone(r.Scopes), another.Scopes...)
 	both.Text = strings.Join(both.Scopes, " ")
 	return both
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"sluice/authapi/base/distinct"
 	"sluice/node/adminapi"
 	"sluice/node/cluster/problem"
 )
@@ -125,11 +126,7 @@ func (v survey) diagnose() {
 		if c.explains == nil {
 			v.Problems = append(v.Problems, c.text)
 		}
-		for _, line := range c.advice {
-			if !slices.Contains(v.Advice, line) {
-				v.Advice = append(v.Advice, line)
-			}
-		}
+		v.Advice = distinct.Append(v.Advice, c.advice...)
 	}
 	v.Advice = append(v.Advice, v.precautions()...)
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/base/distinct"
 	"sluice/node/adminapi"
 )
 
@@ -22,9 +23,7 @@ func (v survey) addDomains(answered map[string]bool) {
 		}
 	}
 	warn := func(format string, args ...any) {
-		if text := fmt.Sprintf(format, args...); !slices.Contains(v.Warnings, text) {
-			v.Warnings = append(v.Warnings, text)
-		}
+		v.Warnings = distinct.Append(v.Warnings, fmt.Sprintf(format, args...))
 	}
 	lacking := func(has func([]adminapi.Domain) bool) string {
 		var names []string

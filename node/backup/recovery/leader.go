@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"sluice/authapi/base/distinct"
 	"sluice/node/cluster/clustertime"
 	"sluice/node/cluster/peer"
 	"sluice/node/config"
@@ -63,9 +64,7 @@ func findLeader(ctx context.Context, network *peer.Network, addresses []string, 
 				return &a
 			}
 			for _, m := range a.Servers {
-				if !slices.Contains(addresses, m.Address) {
-					addresses = append(addresses, m.Address)
-				}
+				addresses = distinct.Append(addresses, m.Address)
 			}
 		}
 		if last || len(answers) == 0 {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/base/distinct"
 	"sluice/limiter"
 	"sluice/node/adminapi"
 	"sluice/raftfsm/state"
@@ -139,9 +140,7 @@ func (a *Account) missing() []adminapi.Shortfall {
 				f.Cause = adminapi.CauseBrief
 			}
 			for _, share := range shares {
-				if node := Culprit(share); !slices.Contains(f.Nodes, node) {
-					f.Nodes = append(f.Nodes, node)
-				}
+				f.Nodes = distinct.Append(f.Nodes, Culprit(share))
 			}
 			list = merge(list, f)
 		}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/base/distinct"
 	"sluice/authapi/policy"
 	"sluice/raftfsm/state"
 )
@@ -79,9 +80,7 @@ func ResourcesLine(listed, scopes []string) string {
 	var quoted []string
 	for _, name := range slices.Concat(listed, scopes) {
 		resource, _, _ := strings.Cut(name, ":")
-		if text := fmt.Sprintf("%q", resource); !slices.Contains(quoted, text) {
-			quoted = append(quoted, text)
-		}
+		quoted = distinct.Append(quoted, fmt.Sprintf("%q", resource))
 	}
 	return "scopes.resources = [" + strings.Join(quoted, ", ") + "]"
 }

@@ -44,17 +44,14 @@ func (c *tokenCheckCommand) Run(ctx context.Context, env shell.Env) error {
 		return err
 	}
 	req := adminclient.NewRequest(adminapi.CheckToken, adminapi.TokenCheck{Credential: token}, adminclient.DefaultTimeout)
-	report, err := adminclient.Fetch(ctx, &c.Flags, env, req)
-	if err != nil {
-		return err
-	}
-	if err := c.Print(env, report, func(w io.Writer) error { return writeCredential(w, &report) }); err != nil || report.Valid {
+	report, err := adminclient.FetchAndPrint(ctx, &c.Flags, env, req, writeCredential)
+	if err != nil || report.Valid {
 		return err
 	}
 	return fmt.Errorf("not valid: %s", report.Reason)
 }
 
-func writeCredential(w io.Writer, r *edge.CredentialReport) error {
+func writeCredential(w io.Writer, r edge.CredentialReport) error {
 	if !r.Valid {
 		return nil
 	}

@@ -141,9 +141,15 @@ func Fetch[Out any](ctx context.Context, f *Flags, env shell.Env, req Request[Ou
 
 // PrintAnswer fetches the answer to req and prints it: as JSON if --output asks for that, otherwise with text.
 func PrintAnswer[Out any](ctx context.Context, f *Flags, env shell.Env, req Request[Out], text func(io.Writer, Out) error) error {
+	_, err := FetchAndPrint(ctx, f, env, req, text)
+	return err
+}
+
+// FetchAndPrint is [PrintAnswer] for a command whose exit status depends on the answer.
+func FetchAndPrint[Out any](ctx context.Context, f *Flags, env shell.Env, req Request[Out], text func(io.Writer, Out) error) (Out, error) {
 	answer, err := Fetch(ctx, f, env, req)
 	if err != nil {
-		return err
+		return answer, err
 	}
-	return f.Print(env, answer, func(w io.Writer) error { return text(w, answer) })
+	return answer, f.Print(env, answer, func(w io.Writer) error { return text(w, answer) })
 }

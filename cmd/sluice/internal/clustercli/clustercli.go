@@ -49,11 +49,8 @@ type clusterStatusCommand struct {
 // Run prints the status. It fails if something is wrong, so that a script need not read the text.
 func (c *clusterStatusCommand) Run(ctx context.Context, env shell.Env) error {
 	req := adminclient.NewRequest(adminapi.GetCluster, nil, 10*time.Second)
-	status, err := adminclient.Fetch(ctx, &c.Flags, env, req)
+	status, err := adminclient.FetchAndPrint(ctx, &c.Flags, env, req, writeClusterStatus)
 	if err != nil {
-		return err
-	}
-	if err := c.Print(env, status, func(w io.Writer) error { return writeClusterStatus(w, status) }); err != nil {
 		return err
 	}
 	if wrong := len(status.Causes); wrong > 0 {

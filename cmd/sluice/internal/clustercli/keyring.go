@@ -30,11 +30,8 @@ type keyringListCommand struct {
 // Run shows the keyring. It fails if a node does not use it, so that a script need not read the text.
 func (c *keyringListCommand) Run(ctx context.Context, env shell.Env) error {
 	req := adminclient.NewRequest(adminapi.GetKeyring, nil, adminclient.DefaultTimeout)
-	s, err := adminclient.Fetch(ctx, &c.Flags, env, req)
+	s, err := adminclient.FetchAndPrint(ctx, &c.Flags, env, req, func(w io.Writer, s adminapi.KeyringStatus) error { return writeKeyring(w, &s) })
 	if err != nil {
-		return err
-	}
-	if err := c.Print(env, s, func(w io.Writer) error { return writeKeyring(w, &s) }); err != nil {
 		return err
 	}
 	return keyringNotes(&s)

@@ -27,11 +27,7 @@ type mailTestCommand struct {
 // Run prints the server's reply. It fails unless the server has accepted the mail.
 func (c *mailTestCommand) Run(ctx context.Context, env shell.Env) error {
 	req := adminclient.NewRequest(adminapi.TestMail, adminapi.MailTest{Address: c.Address}, mailTestTimeout)
-	tested, err := adminclient.Fetch(ctx, &c.Flags, env, req)
-	if err != nil {
-		return err
-	}
-	err = c.Print(env, tested, func(w io.Writer) (err error) {
+	tested, err := adminclient.FetchAndPrint(ctx, &c.Flags, env, req, func(w io.Writer, tested adminapi.MailTested) (err error) {
 		if tested.Error == "" {
 			_, err = fmt.Fprintf(w, "%s accepted the mail: %s\n", tested.Server, tested.Reply)
 		}

@@ -54,11 +54,8 @@ type secretStatusCommand struct {
 // Run prints how secrets at rest are sealed. It fails if something is wrong.
 func (c *secretStatusCommand) Run(ctx context.Context, env shell.Env) error {
 	req := adminclient.NewRequest(adminapi.GetSecrets, nil, 10*time.Second)
-	status, err := adminclient.Fetch(ctx, &c.Flags, env, req)
+	status, err := adminclient.FetchAndPrint(ctx, &c.Flags, env, req, writeSecretsStatus)
 	if err != nil {
-		return err
-	}
-	if err := c.Print(env, status, func(w io.Writer) error { return writeSecretsStatus(w, status) }); err != nil {
 		return err
 	}
 	if wrong := len(status.Problems); wrong > 0 {

@@ -20,11 +20,8 @@ type limitsFreeCommand struct {
 // Run frees the customer's memory. It fails if a node did not answer, so that a script need not read the text.
 func (c *limitsFreeCommand) Run(ctx context.Context, env shell.Env) error {
 	req := adminclient.NewRequest(adminapi.FreeLimits, adminapi.FreeCustomer{Subject: c.Customer}, adminclient.DefaultTimeout)
-	out, err := adminclient.Fetch(ctx, &c.Flags, env, req)
+	out, err := adminclient.FetchAndPrint(ctx, &c.Flags, env, req, writeFreed)
 	if err != nil {
-		return err
-	}
-	if err := c.Print(env, out, func(w io.Writer) error { return writeFreed(w, out) }); err != nil {
 		return err
 	}
 	if slices.ContainsFunc(out.Nodes, func(n adminapi.NodeFreed) bool { return n.Error != "" }) {

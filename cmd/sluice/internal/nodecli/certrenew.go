@@ -22,11 +22,7 @@ type certRenewCommand struct {
 // Run waits for the order, and fails unless the cluster has a new certificate.
 func (c *certRenewCommand) Run(ctx context.Context, env shell.Env) error {
 	req := adminclient.NewRequest(adminapi.RenewCertificate, adminapi.CertificateRenewal{Name: c.Name}, renewTimeout)
-	d, err := adminclient.Fetch(ctx, &c.Flags, env, req)
-	if err != nil {
-		return err
-	}
-	err = c.Print(env, d, func(w io.Writer) error {
+	d, err := adminclient.FetchAndPrint(ctx, &c.Flags, env, req, func(w io.Writer, d adminapi.Domain) error {
 		_, err := fmt.Fprintln(w, DomainLine(d))
 		return err
 	})

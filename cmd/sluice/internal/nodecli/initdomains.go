@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/base/distinct"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/config"
 )
@@ -30,9 +31,7 @@ func (c *InitCommand) completeDomains() error {
 		if problem := config.Default().HTTP.ACME.DomainProblem(name); problem != "" {
 			return shell.Usagef("%s: %s", flag, problem)
 		}
-		if !slices.Contains(names, name) {
-			names = append(names, name)
-		}
+		names = distinct.Append(names, name)
 		return nil
 	}
 	for _, name := range c.Domain {
