@@ -1,6 +1,7 @@
 package authapi
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -108,9 +109,7 @@ func (c Config) withDefaults() (Config, error) {
 	if c.ClockConfirmed == nil {
 		c.ClockConfirmed = func() bool { return true }
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.HTTP, c.Auth = c.HTTP.WithDefaults(), c.Auth.WithDefaults()
 	c.DebugHeader = c.Limit.DebugHeader
 	set := c.Live()

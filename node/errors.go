@@ -2,6 +2,7 @@ package node
 
 import (
 	"errors"
+	"slices"
 
 	"sluice/limiter"
 	"sluice/node/cluster/consensus"
@@ -23,15 +24,11 @@ var (
 // NeedsOperator reports whether a restart would fail with the same error until an operator changes the data directory, the
 // secrets or the configuration. Other errors may be temporary, such as a port in use or a cluster that refuses the node for now.
 func NeedsOperator(err error) bool {
-	for _, final := range []error{
+	final := []error{
 		datadir.ErrNotDataDir, consensus.ErrLogLost, membership.ErrFormationChanged, ErrOtherKey, membership.ErrRemoved, datadir.ErrLeft, membership.ErrTwin, ErrSuperseded, datadir.ErrRecovering, secret.ErrWeakSecret,
 		membership.ErrOldPeer, raftfsm.ErrSchema, raftfsm.ErrDamaged, logstore.ErrCorrupt, datadir.ErrDamaged, limiter.ErrDamaged,
-	} {
-		if errors.Is(err, final) {
-			return true
-		}
 	}
-	return errors.As(err, new(*config.RefusedError))
+	return slices.ContainsFunc(final, func(target error) bool { return errors.Is(err, target) }) || errors.As(err, new(*config.RefusedError))
 }
 
 // ErrSuperseded means that the cluster was recovered without this node, and that this node finds no leader of its own.

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -95,9 +96,7 @@ func Open(config Config) (*FSM, error) {
 	if config.Dir == "" {
 		return nil, errors.New("open state: no directory")
 	}
-	if config.Logger == nil {
-		config.Logger = slog.Default()
-	}
+	config.Logger = cmp.Or(config.Logger, slog.Default())
 	if config.boot == nil {
 		config.boot = BootID
 	}

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"maps"
 	"slices"
 
 	"sluice/raftfsm/batch"
@@ -72,13 +73,8 @@ func (f *FSM) Subscribe(fn func()) (cancel func()) {
 
 func (f *FSM) announce() {
 	f.subscribersMu.Lock()
-	ids := make([]uint64, 0, len(f.subscribers))
-	for id := range f.subscribers {
-		ids = append(ids, id)
-	}
-	slices.Sort(ids)
-	calls := make([]func(), 0, len(ids))
-	for _, id := range ids {
+	calls := make([]func(), 0, len(f.subscribers))
+	for _, id := range slices.Sorted(maps.Keys(f.subscribers)) {
 		calls = append(calls, f.subscribers[id])
 	}
 	f.subscribersMu.Unlock()

@@ -2,6 +2,7 @@ package account
 
 import (
 	"net/netip"
+	"slices"
 	"strconv"
 
 	"sluice/authapi/policy"
@@ -52,10 +53,7 @@ func (s *Service) GuardedBy(set *policy.Settings, bucket limiter.BucketID, user 
 			return true
 		}
 	}
-	for _, guesses := range []codeGuesses{signInGuesses(user), resetGuesses(user), removalGuesses(user)} {
-		if policy.CodeAttempt(s.cfg.Limits, guesses.subject).Spends(bucket) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc([]codeGuesses{signInGuesses(user), resetGuesses(user), removalGuesses(user)}, func(g codeGuesses) bool {
+		return policy.CodeAttempt(s.cfg.Limits, g.subject).Spends(bucket)
+	})
 }

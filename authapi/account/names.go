@@ -1,6 +1,7 @@
 package account
 
 import (
+	"cmp"
 	"crypto/rand"
 	"strings"
 	"unicode"
@@ -96,9 +97,7 @@ func NameFor(name, email string, try int, suffix func() string) string {
 	}
 	text := asciiName(name, most)
 	if try > 0 || len(text) < least {
-		if text == "" {
-			text = "user"
-		}
+		text = cmp.Or(text, "user")
 		text = strings.TrimRight(text[:min(len(text), most-ending-1)], ".-_") + "-" + suffix()
 	}
 	return text

@@ -205,8 +205,7 @@ func (s *Service) mayRevoke(c *edge.Call, key *state.APIKey) error {
 		return nil
 	}
 	_, err := s.cfg.Organizations.Allow(c, organization.OpManageKeys, key.OrganizationID)
-	var refused *web.Problem
-	if errors.As(err, &refused) || err == nil && !c.Principal.Sees(key.Owner, key.Environment) {
+	if _, ok := errors.AsType[*web.Problem](err); ok || err == nil && !c.Principal.Sees(key.Owner, key.Environment) {
 		return errNotOwner()
 	}
 	return err

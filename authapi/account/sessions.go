@@ -1,6 +1,7 @@
 package account
 
 import (
+	"cmp"
 	"net/http"
 
 	"sluice/authapi/account/organization"
@@ -145,9 +146,7 @@ func (s *Service) renew(c *edge.Call, keys *credential.Secrets, presented creden
 	for range res.Count {
 		next = keys.Successor(next)
 	}
-	if res.ExpiresAt != 0 {
-		expires = res.ExpiresAt
-	}
+	expires = cmp.Or(res.ExpiresAt, expires)
 	token, tokenExpires, err := s.renewedToken(c, user.ID, session.ID, chosen)
 	if err != nil {
 		return nil, err

@@ -105,8 +105,7 @@ func (s *Store) foreignEntry(set *policy.Settings, t *issuer.Token, failure erro
 }
 
 func foreignProblem(err error) error {
-	var refusal *issuer.Refusal
-	switch refused := errors.As(err, &refusal); {
+	switch refusal, refused := errors.AsType[*issuer.Refusal](err); {
 	case refused && refusal.Expired:
 		return described(refusal.Detail).Because(replica.WhyExpired)
 	case refused && refusal.Inactive:

@@ -129,10 +129,7 @@ type Tokens struct {
 }
 
 func newTokens(cfg Config) *Tokens {
-	issuer := strings.TrimSuffix(cfg.HTTP.PublicURL, "/")
-	if issuer == "" {
-		issuer = defaultIssuer
-	}
+	issuer := cmp.Or(strings.TrimSuffix(cfg.HTTP.PublicURL, "/"), defaultIssuer)
 	return &Tokens{
 		ringHolder: ringHolder{state: cfg.State, sealer: cfg.Sealer}, noCache: cfg.Auth.NoCredentialCache,
 		issuer: issuer, ttl: max(min(cfg.Auth.TokenTTL, MaxTokenTTL), time.Second),
@@ -339,12 +336,7 @@ func couldBeOurs(header string, ring *keyring) bool {
 			return false // known, with another algorithm
 		}
 	}
-	for _, c := range []byte(h.KeyID) {
-		if (c < '0' || c > '9') && (c < 'a' || c > 'f') {
-			return false
-		}
-	}
-	return header == tokenHeader(h.Algorithm, h.KeyID)
+	return strings.Trim(h.KeyID, "0123456789abcdef") == "" && header == tokenHeader(h.Algorithm, h.KeyID)
 }
 
 // ForeignType reports whether token is a JWT whose type is not that of an access token, such as a provider's id_token. Its

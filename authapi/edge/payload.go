@@ -53,8 +53,7 @@ func readPayload(req *fasthttp.Request, room []byte) ([]byte, error) {
 
 // brokenBody returns the problem for a failed read of a body.
 func brokenBody(err error) *web.Problem {
-	var netErr net.Error
-	if errors.As(err, &netErr) && netErr.Timeout() {
+	if netErr, ok := errors.AsType[net.Error](err); ok && netErr.Timeout() {
 		return errRequestTimeout
 	}
 	return web.NewProblem(http.StatusBadRequest, "invalid_body", "the body ended early or is not framed correctly")

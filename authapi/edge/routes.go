@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 
@@ -138,9 +139,7 @@ func (r *Endpoint) checkQuery(uri *fasthttp.URI) error {
 func (c *Call) cursors() web.Cursors {
 	of := c.Param(0)
 	if of == "" {
-		if of = c.Query("organization_id"); of == "" {
-			of = c.Principal.OrganizationID
-		}
+		of = cmp.Or(c.Query("organization_id"), c.Principal.OrganizationID)
 	}
 	return web.NewCursors(c.to.route.Pattern, of, c.to.route.Query, c.Query)
 }

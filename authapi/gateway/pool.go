@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -51,10 +52,7 @@ func newConnPool(u route.Upstream, connect time.Duration, maxIdle int, ca *x509.
 			ClientSessionCache: tls.NewLRUClientSessionCache(1), // it has one entry for each server name
 		}
 	}
-	if parts.Port() != "" {
-		port = parts.Port()
-	}
-	p.address = net.JoinHostPort(parts.Hostname(), port)
+	p.address = net.JoinHostPort(parts.Hostname(), cmp.Or(parts.Port(), port))
 	return p
 }
 

@@ -123,8 +123,7 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 
 // upstreamError finds out whose fault a failed exchange was.
 func (g *Gateway) upstreamError(c *edge.Call, x *exchange, err error) error {
-	var own *web.Problem
-	if errors.As(err, &own) || errors.Is(err, state.ErrOverloaded) {
+	if _, ok := errors.AsType[*web.Problem](err); ok || errors.Is(err, state.ErrOverloaded) {
 		return err
 	}
 	if x.body.unfinished() {

@@ -18,6 +18,7 @@
 package issuer
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/binary"
@@ -120,9 +121,7 @@ type HeaderName struct {
 
 // New returns a Registry without issuers. Close it if Configure was called.
 func New(cfg Config) *Registry {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	r := &Registry{cfg: cfg, stores: readStores(cfg), started: make(chan struct{})}
 	if cfg.Peers == nil {
 		close(r.started)

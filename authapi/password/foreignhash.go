@@ -1,6 +1,7 @@
 package password
 
 import (
+	"cmp"
 	"encoding/base64"
 	"encoding/binary"
 	"encoding/hex"
@@ -85,9 +86,7 @@ func dollarHash(text string) string {
 	}
 	switch digest, ok := strings.CutPrefix(f[1], "pbkdf2"); {
 	case ok: // $pbkdf2-sha256$29000$…, …$i=29000$…, …$i=29000,l=32$…; $pbkdf2$… is SHA-1
-		if digest = strings.TrimPrefix(digest, "-"); digest == "" {
-			digest = "sha1"
-		}
+		digest = cmp.Or(strings.TrimPrefix(digest, "-"), "sha1")
 		iterations, _, _ := strings.Cut(strings.TrimPrefix(f[2], "i="), ",")
 		return pbkdf2Text(digest, iterations, unbase64(f[3]), unbase64(f[4]))
 	case f[1] == "scrypt": // ln is the logarithm, or the number itself

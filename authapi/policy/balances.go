@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"net/http"
@@ -140,10 +141,7 @@ func (d *Decision) refusal() error {
 			v.Outcome = limiter.Admitted // the answer is about an earlier refusal, and must not name this policy
 		}
 	}
-	if err == nil {
-		return ErrRefused
-	}
-	return err
+	return cmp.Or(err, ErrRefused)
 }
 
 // leastBalance returns what is left of the request's lowest balance, or -1 if that is not known.

@@ -305,12 +305,7 @@ func (p *Policy) lateFixedPriceNote(i int, table *price.Table, routes []route.Ro
 func (p *Policy) hides(earlier, row *price.Row) bool {
 	// An empty list stands for every name, so no other list covers it.
 	covered := func(names []string, has func(string) bool) bool {
-		for _, name := range names {
-			if !has(name) {
-				return false
-			}
-		}
-		return len(names) > 0
+		return len(names) > 0 && !slices.ContainsFunc(names, func(name string) bool { return !has(name) })
 	}
 	coversRoutes := len(earlier.Routes) == 0 || covered(row.Routes, earlier.HasRoute) || covered(p.Routes, earlier.HasRoute)
 	if slices.ContainsFunc(row.Routes, func(name string) bool { return p.parents[name] != "" }) { // the rows that name a child come first

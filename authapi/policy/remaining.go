@@ -34,12 +34,7 @@ func (b *SubjectBucket) Left(limits Limits, now int64) (remaining, reset int64) 
 // common reports whether a configured policy counts all organizations together, because it counts only by route and by
 // values that the caller chooses.
 func (p *Limit) common() bool {
-	for _, d := range p.by {
-		if d != ByRoute && !d.Chosen() {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(p.by, func(d Dimension) bool { return d != ByRoute && !d.Chosen() })
 }
 
 // Exact is what is left of a quota, after all nodes were asked.

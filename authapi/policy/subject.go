@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -279,9 +280,7 @@ func (set *Settings) ExplainAddress(limits Limits, out Subject, addr netip.Addr)
 	for _, g := range set.policies.keys {
 		groups = append(groups, g.owned, g.test.owned)
 	}
-	for _, g := range set.policies.users {
-		groups = append(groups, g)
-	}
+	groups = slices.AppendSeq(groups, maps.Values(set.policies.users))
 	set.addConfiguredBuckets(limits, &out, groups, Account{}, subjectParts{address: subject}, ByAddress)
 	return out.named()
 }

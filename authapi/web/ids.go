@@ -38,8 +38,7 @@ func TimeOrNull(millis int64) *string {
 	if millis == 0 {
 		return nil
 	}
-	s := FormatTime(millis)
-	return &s
+	return new(FormatTime(millis))
 }
 
 // ParseTime reads RFC 3339 in any zone into Unix milliseconds.

@@ -78,6 +78,5 @@ func (p Cursors) Cursor(next string) *string {
 	if next == "" {
 		return nil
 	}
-	text := base64.RawURLEncoding.EncodeToString(append([]byte(next), p.sum(next)...))
-	return &text
+	return new(base64.RawURLEncoding.EncodeToString(append([]byte(next), p.sum(next)...)))
 }

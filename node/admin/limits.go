@@ -331,8 +331,7 @@ func usableFilters(buckets []policy.SubjectBucket) (fields []string) {
 
 // resetProblem explains the refusal for too many resets. It returns other errors unchanged.
 func resetProblem(err error) error {
-	var refusal *state.Refusal
-	if errors.As(err, &refusal) && refusal.Code == state.CodeTooManyResets {
+	if refusal, ok := errors.AsType[*state.Refusal](err); ok && refusal.Code == state.CodeTooManyResets {
 		return web.NewAdminProblem(http.StatusConflict, refusal.Code, "the maximum number of resets is in force; try again when their windows have ended")
 	}
 	return err

@@ -341,9 +341,8 @@ func askToConfirm(preview *adminapi.Restored) error {
 
 // backupProblem says what is wrong with an uploaded backup.
 func backupProblem(err error) error {
-	var tooLarge *http.MaxBytesError
-	switch {
-	case errors.As(err, &tooLarge):
+	switch _, tooLarge := errors.AsType[*http.MaxBytesError](err); {
+	case tooLarge:
 		return web.NewAdminProblem(http.StatusRequestEntityTooLarge, "body_too_large", "the backup is too large")
 	case errors.Is(err, backupfile.ErrDamaged), errors.Is(err, backupfile.ErrVersion):
 		return web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_backup", err.Error())

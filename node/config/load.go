@@ -180,9 +180,7 @@ func (c *Config) fillEntries() {
 	for i := range c.Limits.Policies {
 		p := &c.Limits.Policies[i]
 		for _, list := range []*[]string{&p.By, &p.Layers, &p.Routes, &p.Plans} {
-			if *list == nil {
-				*list = []string{}
-			}
+			*list = append([]string{}, *list...)
 		}
 		p.Prices = copyPrices(p.Prices)
 		p.CostPerMillion = append([]int64(nil), p.CostPerMillion...)
@@ -194,9 +192,7 @@ func (c *Config) fillEntries() {
 		if p.PlanLimits = maps.Clone(p.PlanLimits); len(p.PlanLimits) == 0 {
 			p.PlanLimits = nil
 		}
-		if p.Algorithm == "" {
-			p.Algorithm = "sliding_window"
-		}
+		p.Algorithm = cmp.Or(p.Algorithm, "sliding_window")
 		c.fillRule(fmt.Sprintf("limits.policies[%d]", i), &p.RuleConfig)
 	}
 	for i := range c.Admin.Tokens {
@@ -217,12 +213,8 @@ func (c *Config) fillEntries() {
 	c.fillSignIn()
 	c.fillRegistration()
 	for name, p := range c.OAuth.Providers {
-		if p.Kind == "" {
-			p.Kind = oauth.KindOIDC
-		}
-		if p.Scopes == nil {
-			p.Scopes = []string{}
-		}
+		p.Kind = cmp.Or(p.Kind, oauth.KindOIDC)
+		p.Scopes = append([]string{}, p.Scopes...)
 		c.OAuth.Providers[name] = p
 	}
 	for name, plan := range c.Plans {
@@ -230,9 +222,7 @@ func (c *Config) fillEntries() {
 			plan.Window = c.Limits.APIKey.Window
 			plan.TimeZone, plan.AnchorDay = cmp.Or(plan.TimeZone, c.Limits.APIKey.TimeZone), cmp.Or(plan.AnchorDay, c.Limits.APIKey.AnchorDay)
 		}
-		if plan.Algorithm == "" {
-			plan.Algorithm = c.Limits.APIKey.Algorithm
-		}
+		plan.Algorithm = cmp.Or(plan.Algorithm, c.Limits.APIKey.Algorithm)
 		c.fillRule("plans."+name, &plan)
 		c.Plans[name] = plan
 	}

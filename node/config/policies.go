@@ -174,11 +174,8 @@ func (v *validator) policy(i int) {
 	case slices.Contains(policyNames, p.Name) || strings.HasPrefix(p.Name, guardPrefix):
 		v.fail(key+".name", "%s is the name of a policy that is always there", logging.Quote(p.Name))
 	}
-	for j, other := range v.c.Limits.Policies[:i] {
-		if other.Name == p.Name && p.Name != "" {
-			v.fail(key+".name", "%s is the name of %s as well", logging.Quote(p.Name), v.also(fmt.Sprintf("limits.policies[%d].name", j)))
-			break
-		}
+	if j := slices.IndexFunc(v.c.Limits.Policies[:i], func(other PolicyConfig) bool { return other.Name == p.Name }); j >= 0 && p.Name != "" {
+		v.fail(key+".name", "%s is the name of %s as well", logging.Quote(p.Name), v.also(fmt.Sprintf("limits.policies[%d].name", j)))
 	}
 	if p.windowless() {
 		v.windowless(key, p.RuleConfig)

@@ -2,6 +2,7 @@ package datadir
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -63,10 +64,7 @@ func (d *Dir) ExplainDamage(err error) error {
 	if !errors.Is(err, ErrDamaged) && !errors.Is(err, raftfsm.ErrDamaged) && !errors.Is(err, logstore.ErrCorrupt) {
 		return err
 	}
-	id := d.NodeID
-	if id == "" {
-		id = "NAME"
-	}
+	id := cmp.Or(d.NodeID, "NAME")
 	return fmt.Errorf("%w: remove this node (`sluice cluster remove %s` on another one), move %s aside, and let it join; "+
 		"if it is the only node, keep the directory, and restore a backup into a new cluster", err, id, d.path)
 }

@@ -403,8 +403,7 @@ func (j *joiner) askOne(ctx context.Context, target string, req joinRequest) (jo
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	reply, err := j.join(ctx, target, req)
-	var hint *peer.LeaderHint
-	if errors.As(err, &hint) && hint.LeaderID != "" && hint.LeaderID != target {
+	if hint, ok := errors.AsType[*peer.LeaderHint](err); ok && hint.LeaderID != "" && hint.LeaderID != target {
 		return j.join(ctx, hint.LeaderID, req)
 	}
 	return reply, err

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -87,13 +88,11 @@ func (ms *Membership) atLeader(ctx context.Context, fn func(ctx context.Context,
 				defer cancel()
 				return fn(ctx, target)
 			}()
-			var refused *peer.RefusedError
-			if err == nil || errors.As(err, &refused) {
+			if _, ok := errors.AsType[*peer.RefusedError](err); err == nil || ok {
 				return err
 			}
 			unknown = unknown || !consensus.Untouched(ctx, err)
-			var other *peer.LeaderHint
-			if errors.As(err, &other) && other.LeaderID != "" && other.LeaderID != target {
+			if other, ok := errors.AsType[*peer.LeaderHint](err); ok && other.LeaderID != "" && other.LeaderID != target {
 				hint = other.LeaderID
 			}
 			if last = err; ctx.Err() != nil || hint != "" {
@@ -103,9 +102,7 @@ func (ms *Membership) atLeader(ctx context.Context, fn func(ctx context.Context,
 		if ctx.Err() == nil && (hint != "" || tick.Pause(ctx, RemovePoll)) {
 			continue
 		}
-		if last == nil {
-			last = peer.ErrNotLeader
-		}
+		last = cmp.Or(last, peer.ErrNotLeader)
 		if unknown {
 			return state.Unknown(last)
 		}
@@ -287,9 +284,7 @@ func (ms *Membership) TransferLeader(ctx context.Context, by operator.Operator, 
 	defer cancel()
 	old := ""
 	err := ms.atLeader(ctx, func(ctx context.Context, leader string) error {
-		if old == "" {
-			old = leader
-		}
+		old = cmp.Or(old, leader)
 		if leader == ms.self {
 			return ms.serveTransfer(ctx, ms.self, transferRequest{NodeID: id, By: ms.AskedBy(by)})
 		}

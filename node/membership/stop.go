@@ -52,9 +52,8 @@ func (ms *Membership) GiveUpVote(ctx context.Context) error {
 		} else if leader != "" {
 			err = ms.cfg.Network.Client().Post(ctx, leader, pathStop, req)
 		}
-		var refused *peer.RefusedError
-		switch {
-		case err == nil, errors.As(err, &refused), ctx.Err() != nil:
+		switch _, refused := errors.AsType[*peer.RefusedError](err); {
+		case err == nil, refused, ctx.Err() != nil:
 			return err
 		case !ms.leaderExpected(ctx):
 			return errClusterStops

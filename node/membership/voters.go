@@ -152,8 +152,7 @@ func (ms *Membership) mayPromote(ctx context.Context, k *consensus.Raft, servers
 	case force:
 		return nil
 	}
-	var early *peer.NotYetError
-	if err := ms.stable(target.ID); errors.As(err, &early) {
+	if early, ok := errors.AsType[*peer.NotYetError](ms.stable(target.ID)); ok {
 		return &peer.RefusedError{Reason: early.Reason + "; --force lets it vote immediately"}
 	}
 	return nil

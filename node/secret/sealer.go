@@ -9,6 +9,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 )
@@ -104,12 +105,7 @@ func newSealKey(secret []byte) (Key, error) {
 
 // find returns the index of a key, or -1.
 func (r *Ring) find(fingerprint []byte) int {
-	for i, key := range r.keys {
-		if bytes.Equal(key.fingerprint, fingerprint) {
-			return i
-		}
-	}
-	return -1
+	return slices.IndexFunc(r.keys, func(key Key) bool { return bytes.Equal(key.fingerprint, fingerprint) })
 }
 
 // Configured returns the key of secrets.key.

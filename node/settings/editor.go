@@ -107,8 +107,7 @@ func (e *Editor) propose(ctx context.Context, by operator.Operator, c Change, ex
 	out.Notes = append(out.Notes, unheard...)
 	s.Templates = next.Templates()
 	if err := e.cfg.API().Operator.PutSettings(ctx, by, s, changesText(plan.Changes)); err != nil {
-		var refusal *state.Refusal
-		if errors.As(err, &refusal) && refusal.Code == state.CodeConflict {
+		if refusal, ok := errors.AsType[*state.Refusal](err); ok && refusal.Code == state.CodeConflict {
 			e.CatchUp(ctx)
 			return out, errSettingsMoved(e.cfg.Settings.Newest().Version, expected)
 		}

@@ -236,8 +236,7 @@ func (lv *Live) Health() replica.HealthCheck {
 
 // firstProblem is the first line of what is wrong with settings.
 func firstProblem(err error) error {
-	var wrong *config.ConfigError
-	if errors.As(err, &wrong) && len(wrong.Mistakes) > 1 {
+	if wrong, ok := errors.AsType[*config.ConfigError](err); ok && len(wrong.Mistakes) > 1 {
 		return fmt.Errorf("%s, and %d more", wrong.Mistakes[0], len(wrong.Mistakes)-1)
 	}
 	return err

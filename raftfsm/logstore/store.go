@@ -10,6 +10,7 @@
 package logstore
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -102,9 +103,7 @@ type Store struct {
 // Open opens the log, or makes an empty one, and reads all of it: an entry that is missing in the middle or does not
 // match its checksum is found now, not when Raft needs it. Errors: ErrCorrupt, ErrLocked, the file system's.
 func Open(config Config) (*Store, error) {
-	if config.Logger == nil {
-		config.Logger = slog.Default()
-	}
+	config.Logger = cmp.Or(config.Logger, slog.Default())
 	if config.Fatal == nil {
 		logger := config.Logger
 		config.Fatal = func(err error) {

@@ -148,10 +148,7 @@ func saveSession(b *batch.Batch, old, s *state.Session) {
 
 // sessionEnd is the time after which a session is of no use.
 func sessionEnd(s *state.Session) int64 {
-	if s.EndedAt != 0 {
-		return s.EndedAt
-	}
-	return s.ExpiresAt
+	return cmp.Or(s.EndedAt, s.ExpiresAt)
 }
 
 // endOne ends a live session.

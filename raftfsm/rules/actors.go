@@ -1,6 +1,8 @@
 package rules
 
 import (
+	"slices"
+
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
@@ -42,14 +44,7 @@ func mayAct(b *batch.Batch, actor state.Actor, org string) (grants *[]string, ok
 			return nil, false
 		}
 		member := batch.Load[state.Membership](b, record.Member.Pair(org, actor.UserID))
-		if member == nil {
-			return nil, false
-		}
-		for _, role := range actor.Roles {
-			if role == member.Role {
-				return nil, true
-			}
-		}
+		return nil, member != nil && slices.Contains(actor.Roles, member.Role)
 	case actor.KeyID != "" && actor.UserID == "":
 		key, makers := boundKey(b, actor.KeyID)
 		if key == nil || key.OrganizationID != org || len(actor.Scopes) == 0 || !state.ScopeCovers(key.Scopes, actor.Scopes) {

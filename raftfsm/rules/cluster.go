@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"encoding/binary"
 	"math"
 
@@ -139,9 +140,7 @@ func putNode(b *batch.Batch, c state.PutNode) state.Result {
 	node.Standby = false
 	if old := batch.Load[state.NodeInfo](b, key); old != nil {
 		node.Standby = old.Standby
-		if node.JoinedAt == 0 {
-			node.JoinedAt = old.JoinedAt
-		}
+		node.JoinedAt = cmp.Or(node.JoinedAt, old.JoinedAt)
 		// An id is never used again: what was removed stays removed, whatever it still says of itself.
 		if node.RemovedAt == 0 {
 			node.RemovedAt = old.RemovedAt

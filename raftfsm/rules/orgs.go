@@ -1,6 +1,8 @@
 package rules
 
 import (
+	"slices"
+
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
@@ -79,12 +81,9 @@ func membershipsOf(b *batch.Batch, user string) []string {
 // otherOwner reports whether a different user owns an organization and can act. A disabled owner does not count: an
 // organization must not be left to one.
 func otherOwner(b *batch.Batch, list []state.Membership, user string) bool {
-	for _, m := range list {
-		if m.Role == state.RoleOwner && m.UserID != user && activeUser(b, m.UserID) != nil {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(list, func(m state.Membership) bool {
+		return m.Role == state.RoleOwner && m.UserID != user && activeUser(b, m.UserID) != nil
+	})
 }
 
 // PutMembership stores a membership with its index entry. It checks nothing.

@@ -138,10 +138,7 @@ func newGenerations(b *batch.Batch, c state.ResetBucket) state.Result {
 // counts is how long after its beginning a window of r's bucket can matter: its own length, that of the one after it, and
 // some time for clocks.
 func counts(r *state.Reset) int64 {
-	window := r.Window
-	if window == 0 {
-		window = maxWindow
-	}
+	window := cmp.Or(r.Window, maxWindow)
 	if r.Owner != "" {
 		return (2*window+r.Fill)*1000 + ownedSlack
 	}

@@ -28,6 +28,8 @@
 package rules
 
 import (
+	"slices"
+
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/state"
 )
@@ -56,15 +58,7 @@ const (
 func validName(name string) bool { return name != "" && len(name) <= maxName }
 
 func validScopes(scopes []string) bool {
-	if len(scopes) > maxScopes {
-		return false
-	}
-	for _, scope := range scopes {
-		if scope == "" || len(scope) > maxScopeName {
-			return false
-		}
-	}
-	return true
+	return len(scopes) <= maxScopes && !slices.ContainsFunc(scopes, func(scope string) bool { return scope == "" || len(scope) > maxScopeName })
 }
 
 // idsUnder returns what follows prefix in the first keys of an index, ascending.

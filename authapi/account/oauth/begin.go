@@ -1,6 +1,7 @@
 package oauth
 
 import (
+	"cmp"
 	"net/http"
 	"net/netip"
 	"net/url"
@@ -252,10 +253,7 @@ func (s *Service) leaveFor(c *edge.Call, p *provider, st *signIn, text string, h
 // providerURL returns Sluice's URL for a provider, below which the callback is. Without a public URL it uses the Host header. A
 // forged host is harmless, because a provider accepts only registered callbacks.
 func (s *Service) providerURL(c *edge.Call, p *provider) string {
-	base := strings.TrimRight(s.cfg.HTTP.PublicURL, "/")
-	if base == "" {
-		base = "http://" + string(c.HTTP.Request.Header.Host())
-	}
+	base := cmp.Or(strings.TrimRight(s.cfg.HTTP.PublicURL, "/"), "http://"+string(c.HTTP.Request.Header.Host()))
 	return base + authPath + "/" + p.Name
 }
 

@@ -1,6 +1,7 @@
 package oauth
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -98,9 +99,7 @@ func (s *Service) giveUp(c *edge.Call, p *provider, st *signIn, err error) {
 		s.cfg.Logger.Error("request failed", "error", err, "route", c.Pattern(), "request_id", c.RequestID)
 	}
 	if _, ok := errors.AsType[*toldError](err); !ok {
-		if reason == "" {
-			reason = pr.Code
-		}
+		reason = cmp.Or(reason, pr.Code)
 		noteFailure(c, p.Name, reason, s.linkingUser(st))
 	}
 	if pr.Status == http.StatusServiceUnavailable {

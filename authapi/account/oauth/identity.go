@@ -154,9 +154,7 @@ func (p *provider) userInfoEmail(ctx context.Context, e *endpoints, token *oauth
 	if info.Subject != subject {
 		return nil, failedAt("userinfo", errors.New("the response is about another subject"))
 	}
-	if info.Email == "" {
-		info.Email = told.Email
-	}
+	info.Email = cmp.Or(info.Email, told.Email)
 	if info.EmailVerified == nil && (told.Email == "" || told.Email == info.Email) {
 		info.EmailVerified = told.EmailVerified
 	}

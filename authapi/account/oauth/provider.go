@@ -257,8 +257,7 @@ func (e *providerError) Unwrap() []error { return []error{e.problem, e.cause} }
 
 // failedAt makes the error of a step.
 func failedAt(reason string, cause error) *providerError {
-	var netErr net.Error
-	if errors.Is(cause, context.DeadlineExceeded) || errors.As(cause, &netErr) && netErr.Timeout() {
+	if netErr, ok := errors.AsType[net.Error](cause); errors.Is(cause, context.DeadlineExceeded) || ok && netErr.Timeout() {
 		return &providerError{web.NewProblem(http.StatusGatewayTimeout, "provider_timeout", "the provider did not respond in time"), reason, cause}
 	}
 	return &providerError{web.NewProblem(http.StatusBadGateway, "provider_error", "the provider failed, or its response cannot be trusted"), reason, cause}

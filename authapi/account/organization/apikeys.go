@@ -326,8 +326,7 @@ func (s *Service) visibleKey(c *edge.Call, id string) (*state.APIKey, error) {
 		return nil, web.NotFound()
 	}
 	if _, err := s.Allow(c, OpManageKeys, key.OrganizationID); err != nil {
-		var p *web.Problem
-		if errors.As(err, &p) && p.Concern() != nil {
+		if p, ok := errors.AsType[*web.Problem](err); ok && p.Concern() != nil {
 			return nil, p.Concerning("", replica.KindKey, key.ID, replica.WhyForeign) // what was asked for, not whose it is
 		}
 		return nil, err

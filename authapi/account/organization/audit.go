@@ -1,6 +1,7 @@
 package organization
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -21,9 +22,7 @@ var AuditQuery = slices.Concat([]string{"organization_id", "event", "actor", "su
 
 func (s *Service) handleAuditLog(c *edge.Call) error {
 	filter, wrong := ReadAuditFilter(c.Query)
-	if filter.OrganizationID == "" {
-		filter.OrganizationID = c.Principal.OrganizationID
-	}
+	filter.OrganizationID = cmp.Or(filter.OrganizationID, c.Principal.OrganizationID)
 	s.cfg.Cluster.CatchUpToRead()
 	access, err := s.Allow(c, opReadAudit, filter.OrganizationID)
 	if err != nil {

@@ -194,8 +194,7 @@ func (s *Service) stillReads(p *credential.Principal, keyHash [32]byte, from net
 
 // orEnded returns errExportEnded if the credential is no longer valid, otherwise err.
 func orEnded(holds bool, err error) error {
-	var refused *web.Problem
-	if errors.As(err, &refused) || errors.Is(err, credential.ErrUnknown) || err == nil && !holds {
+	if _, ok := errors.AsType[*web.Problem](err); ok || errors.Is(err, credential.ErrUnknown) || err == nil && !holds {
 		return errExportEnded
 	}
 	return err

@@ -1,6 +1,7 @@
 package organization
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"net/http"
 	"slices"
@@ -72,10 +73,7 @@ func expiredAt(k *state.APIKey, now time.Time) bool {
 
 func (s *Service) handleListKeys(c *edge.Call) error {
 	s.cfg.Cluster.CatchUpToRead()
-	org := c.Query("organization_id")
-	if org == "" {
-		org = c.Principal.OrganizationID
-	}
+	org := cmp.Or(c.Query("organization_id"), c.Principal.OrganizationID)
 	if _, err := s.Allow(c, OpManageKeys, org); err != nil {
 		return err
 	}

@@ -249,8 +249,7 @@ func (s *Sender) noteFailureLocked(why string) {
 }
 
 func (s *Sender) giveUp(m Message, err error) {
-	var failed *failure
-	attempted := errors.As(err, &failed)
+	failed, attempted := errors.AsType[*failure](err)
 	rejected, mayHaveArrived := attempted && failed.ofRecipient, attempted && failed.mayHaveArrived
 	if m.Lost != nil && !mayHaveArrived {
 		m.Lost()

@@ -100,9 +100,7 @@ type Server struct {
 
 // New makes a Server; nothing runs before Serve.
 func New(cfg Config) *Server {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	cfg.MaxStreams, cfg.MaxConns = cmp.Or(cfg.MaxStreams, DefaultMaxStreams), cmp.Or(cfg.MaxConns, DefaultMaxConns)
 	s := &Server{
 		cfg: cfg, digest: sha256.Sum256([]byte(cfg.Token)), health: health.NewServer(), stop: make(chan struct{}),

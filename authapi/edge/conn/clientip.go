@@ -171,13 +171,7 @@ func parseForwarded(b []byte) (netip.Addr, bool) {
 	}
 	host := b
 	if b[0] == '[' {
-		end := -1
-		for i, c := range b {
-			if c == ']' {
-				end = i
-				break
-			}
-		}
+		end := bytes.IndexByte(b, ']')
 		if end < 0 || !isPort(b[end+1:]) {
 			return netip.Addr{}, false
 		}

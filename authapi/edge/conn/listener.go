@@ -269,8 +269,7 @@ func (c *conn) identify() error {
 	}
 	h, err := proxyproto.Read(c.behind)
 	if err != nil {
-		var netErr net.Error
-		if !errors.As(err, &netErr) || !netErr.Timeout() {
+		if netErr, ok := errors.AsType[net.Error](err); !ok || !netErr.Timeout() {
 			c.ad.acceptor.malformed.proxyProtocol.Add(1)
 		}
 		return fmt.Errorf("PROXY header: %w", err)

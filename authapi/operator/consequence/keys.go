@@ -1,6 +1,7 @@
 package consequence
 
 import (
+	"slices"
 	"strings"
 
 	"sluice/authapi/account/organization"
@@ -122,12 +123,9 @@ func (c *comparison) compareOwnerOfKey(org *state.Organization, before, after *s
 
 // isManaging reports whether a scope permits any operation in an organization.
 func isManaging(scope string) bool {
-	for _, p := range organization.Permissions() {
-		if p.Scope != "" && state.ScopeAllows([]string{scope}, p.Scope) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(organization.Permissions(), func(p organization.Permission) bool {
+		return p.Scope != "" && state.ScopeAllows([]string{scope}, p.Scope)
+	})
 }
 
 // compareCalendars names the day and the time zone that a limit or a refill has lost.

@@ -88,10 +88,7 @@ func (m *Importer) importUserRow(l *importLine, fields []string, created int64) 
 
 // personKey returns what identifies the person of a user's line: the address, or the id if there is none. It is never a username.
 func personKey(user *state.User) string {
-	if user.Email == "" {
-		return "@" + user.ID
-	}
-	return user.Email
+	return cmp.Or(user.Email, "@"+user.ID)
 }
 
 // avoidLocked keeps a row from resolving to a locked account, and lets a new user take such an account's address.

@@ -2,11 +2,13 @@ package route
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 
 	"sluice/authapi/base/distinct"
@@ -141,10 +143,7 @@ func NewMatcher(routes []Route) (*Matcher, error) {
 	for i, r := range routes {
 		c, err := prepareRoute(r)
 		if err != nil {
-			name := r.Name
-			if name == "" {
-				name = fmt.Sprintf("%d", i+1)
-			}
+			name := cmp.Or(r.Name, strconv.Itoa(i+1))
 			problems = append(problems, &RouteError{Index: i, Name: name, Err: err})
 			continue
 		}

@@ -124,9 +124,8 @@ func decode(w http.ResponseWriter, r *http.Request, maxBytes int64, in any, text
 	decoder := json.NewDecoder(io.TeeReader(http.MaxBytesReader(w, r.Body, maxBytes), text))
 	decoder.DisallowUnknownFields()
 	err := decoder.Decode(in)
-	var tooLarge *http.MaxBytesError
-	switch {
-	case errors.As(err, &tooLarge):
+	switch _, tooLarge := errors.AsType[*http.MaxBytesError](err); {
+	case tooLarge:
 		return web.NewAdminProblem(http.StatusRequestEntityTooLarge, "body_too_large", fmt.Sprintf("the body is longer than %d KiB", maxBytes>>10))
 	case err != nil:
 		return web.NewAdminProblem(http.StatusBadRequest, "invalid_json", strings.TrimPrefix(err.Error(), "json: "))

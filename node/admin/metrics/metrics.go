@@ -233,12 +233,7 @@ func flag(b bool) float64 {
 }
 
 func (s *scrape) ready() bool {
-	for _, c := range s.checks {
-		if c.Err != nil {
-			return false
-		}
-	}
-	return !s.Draining()
+	return !slices.ContainsFunc(s.checks, func(c replica.HealthCheck) bool { return c.Err != nil }) && !s.Draining()
 }
 
 // roster is the newest one, the zero value for none.
@@ -250,10 +245,5 @@ func (s *scrape) roster() state.Roster {
 }
 
 func (s *scrape) inRoster() bool {
-	for _, id := range s.roster().Nodes {
-		if id == s.Self {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(s.roster().Nodes, s.Self)
 }

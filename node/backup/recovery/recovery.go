@@ -25,6 +25,7 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -125,9 +126,7 @@ func Recover(ctx context.Context, cfg config.Config, o Options) (report Recovery
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	if o.Logger == nil {
-		o.Logger = slog.Default()
-	}
+	o.Logger = cmp.Or(o.Logger, slog.Default())
 	now := o.Now()
 	if o.DeadSince.IsZero() {
 		o.DeadSince = now

@@ -31,6 +31,7 @@ package gossip
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -129,9 +130,7 @@ func Listen(c Config) (*Gossip, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gossip.listen: port %q is not a number", portText)
 	}
-	if host == "" {
-		host = "0.0.0.0"
-	}
+	host = cmp.Or(host, "0.0.0.0")
 	ip, err := c.Discovery.IP(host)
 	if err != nil {
 		return nil, fmt.Errorf("gossip.listen: %w", err)

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net"
@@ -74,10 +75,7 @@ func (b *AddressBook) IsServer(id string) bool {
 func (b *AddressBook) Gossip(id string) string {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
-	if a := b.heard[id].Gossip; a != "" {
-		return a
-	}
-	return b.state[id].Gossip
+	return cmp.Or(b.heard[id].Gossip, b.state[id].Gossip)
 }
 
 // Hear records the addresses that a node reported. An empty address keeps the previous value.
@@ -88,12 +86,7 @@ func (b *AddressBook) Hear(a Addr) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	old := b.heard[a.ID]
-	if a.Peer == "" {
-		a.Peer = old.Peer
-	}
-	if a.Gossip == "" {
-		a.Gossip = old.Gossip
-	}
+	a.Peer, a.Gossip = cmp.Or(a.Peer, old.Peer), cmp.Or(a.Gossip, old.Gossip)
 	b.heard[a.ID] = a
 }
 

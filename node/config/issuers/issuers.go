@@ -72,12 +72,8 @@ func (e *Entry) Fill() {
 	e.RefreshInterval = cmp.Or(e.RefreshInterval, tomlfile.Duration(issuer.DefaultRefreshInterval))
 	e.Introspection.CacheTime = cmp.Or(e.Introspection.CacheTime, tomlfile.Duration(issuer.DefaultCacheTime))
 	e.Claims.User = cmp.Or(e.Claims.User, "sub")
-	if e.Algorithms == nil {
-		e.Algorithms = []string{}
-	}
-	if e.Claims.Scopes == nil {
-		e.Claims.Scopes = tomlfile.Texts{}
-	}
+	e.Algorithms = append([]string{}, e.Algorithms...)
+	e.Claims.Scopes = append(tomlfile.Texts{}, e.Claims.Scopes...)
 }
 
 // Settings translates the entry without reading its files.

@@ -160,9 +160,7 @@ func (r *Entry) Fill(key string, origins *tomlfile.Origins) {
 		r.Retries = defaultRetries
 	}
 	for _, list := range []*[]string{&r.Bypasses, &r.Credentials, &r.Upstreams, &r.CORS.Origins, &r.CORS.Headers, &r.CORS.Expose} {
-		if *list == nil {
-			*list = []string{}
-		}
+		*list = append([]string{}, *list...)
 	}
 	wrote := func(name string) bool { return origins != nil && !origins.Omitted(key+"."+name) }
 	r.wroteNoCredentials = len(r.Credentials) == 0 && wrote("credentials")
@@ -175,16 +173,10 @@ func (r *Entry) Fill(key string, origins *tomlfile.Origins) {
 		if rule.Cost == 0 && (origins == nil || origins.Omitted(fmt.Sprintf("%s.rules[%d].cost", key, j))) {
 			rule.Cost = defaultCost
 		}
-		if rule.Scopes == nil {
-			rule.Scopes = []string{}
-		}
+		rule.Scopes = append([]string{}, rule.Scopes...)
 		rule.Environments = append([]string(nil), rule.Environments...) // empty is nil
-		if rule.Plans == nil {
-			rule.Plans = []string{}
-		}
-		if rule.Methods == nil {
-			rule.Methods = []string{}
-		}
+		rule.Plans = append([]string{}, rule.Plans...)
+		rule.Methods = append([]string{}, rule.Methods...)
 	}
 }
 

@@ -61,12 +61,9 @@ func (e *Entry) flaw(pattern string) (cause, cure string) {
 
 // allMatch reports whether each name matches one of the patterns.
 func allMatch(patterns, names []string) bool {
-	for _, name := range names {
-		if !slices.ContainsFunc(patterns, func(pattern string) bool { return matches(pattern, name) }) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(names, func(name string) bool {
+		return !slices.ContainsFunc(patterns, func(pattern string) bool { return matches(pattern, name) })
+	})
 }
 
 func matches(pattern, name string) bool {

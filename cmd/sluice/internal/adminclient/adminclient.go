@@ -7,6 +7,7 @@
 package adminclient
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -80,9 +81,7 @@ func Loopback(address string) bool {
 
 // Context returns a context that ends at a signal, or after --timeout. The default of --timeout is usual.
 func (f *Flags) Context(ctx context.Context, usual time.Duration) (context.Context, context.CancelFunc, error) {
-	if f.Timeout == 0 {
-		f.Timeout = usual
-	}
+	f.Timeout = cmp.Or(f.Timeout, usual)
 	if f.Timeout < 100*time.Millisecond || f.Timeout > time.Hour {
 		return nil, nil, shell.Usagef("--timeout: want 100ms to 1h, not %v", f.Timeout)
 	}

@@ -259,8 +259,7 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 		if wrapped, ok := errors.AsType[*url.Error](err); ok {
 			err = wrapped.Err // it names the address once more
 		}
-		var dial *net.OpError
-		if errors.As(err, &dial) && dial.Op == "dial" && !c.Public {
+		if dial, ok := errors.AsType[*net.OpError](err); ok && dial.Op == "dial" && !c.Public {
 			return nil, c.dialError(err)
 		}
 		if problem := certificateProblem(err); problem != "" && !c.Public {

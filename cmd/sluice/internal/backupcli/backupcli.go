@@ -5,6 +5,7 @@
 package backupcli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -136,9 +137,7 @@ func copyBackup(to io.Writer, from io.Reader) (backupfile.Header, error) {
 	_, err := io.Copy(io.MultiWriter(to, writer), from)
 	writer.CloseWithError(err)
 	result := <-checked
-	if err == nil {
-		err = result.err
-	}
+	err = cmp.Or(err, result.err)
 	return result.header, err
 }
 

@@ -94,10 +94,7 @@ func (sv *supervisor) start(executable, dir string, n devNode, variables []strin
 		sv.mu.Unlock()
 		sv.ended <- e
 	})
-	if err := replaceFile(e.pidFile, fmt.Sprintf("%d\n", e.pid)); err != nil {
-		return err
-	}
-	return nil
+	return replaceFile(e.pidFile, fmt.Sprintf("%d\n", e.pid))
 }
 
 func (sv *supervisor) signal(s os.Signal) (names []string) {

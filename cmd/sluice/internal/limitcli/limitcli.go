@@ -4,6 +4,7 @@
 package limitcli
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -130,9 +131,7 @@ func rejectionText(kind string) string {
 }
 
 func policyName(policy, route string) string {
-	if policy == "" {
-		policy = "(unknown policy)"
-	}
+	policy = cmp.Or(policy, "(unknown policy)")
 	if route != "" {
 		return policy + " on route " + route
 	}

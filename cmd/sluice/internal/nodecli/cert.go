@@ -1,6 +1,7 @@
 package nodecli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -100,10 +101,7 @@ func (c *certNewNodeCommand) Run(env shell.Env) error {
 		named, usual, flag string
 		into               *[]byte
 	}{{c.CACert, CACertFile, "ca-cert", &authority.Certificate}, {c.CAKey, caKeyFile, "ca-key", &authority.Key}} {
-		path := f.named
-		if path == "" {
-			path = filepath.Join(c.CA, f.usual)
-		}
+		path := cmp.Or(f.named, filepath.Join(c.CA, f.usual))
 		if *f.into, err = os.ReadFile(path); err != nil {
 			return shell.Usagef("--%s: %v", f.flag, err)
 		}
