@@ -47,7 +47,7 @@ type KeyBody struct {
 	Descendants int64 `json:"descendants"`
 	// AffectedKeys is set only in the answer to a change that has stopped or restricted other keys.
 	AffectedKeys *AffectedKeys `json:"affected_keys"`
-	// State says whether the key works: see [state.KeyAuth.Resolve].
+	// State is "enabled", "disabled", "expired" or "revoked". Only an enabled key works. [state.KeyAuth.Resolve] has the rules.
 	State string `json:"state,omitempty"`
 	// EffectiveLimits are the limits in force, the tightest in the long run first.
 	EffectiveLimits []EffectiveLimit `json:"effective_limits"`
