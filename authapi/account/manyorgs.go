@@ -36,10 +36,8 @@ func (s *Service) endManyOrganizations(c *edge.Call, user *state.User) error {
 	}
 	left := max(min(organizationsAtOnce, membershipsAtOnce-(len(memberships)-len(alone))), 0)
 	var commands []state.DeleteOrg
-	var indexes []int
 	for i := range len(alone) - left {
 		id := alone[i]
-		indexes = append(indexes, i)
 		commands = append(commands, state.DeleteOrg{
 			OrganizationID: id, Actor: organization.Actor(c, organization.OpDeleteOrganization), At: c.Now.UnixMilli(),
 			Audit: []state.AuditEvent{c.Event("organization.deleted", id, replica.KindOrganization, id, "reason", EndAccountDeleted)},
@@ -47,13 +45,7 @@ func (s *Service) endManyOrganizations(c *edge.Call, user *state.User) error {
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	errs := make([]error, len(commands))
-	replica.Concurrently(indexes, func(i int) {
-		if _, err := s.cfg.Cluster.Propose(ctx, commands[i]); !replica.RefusedWith(err, state.CodeNotFound) {
-			errs[i] = err
-		}
-	})
-	return errors.Join(errs...)
+	return errors.Join(replica.Failures(commands, func(i int) error { return s.cfg.Cluster.ProposeUnlessGone(ctx, commands[i]) })...)
 }
 
 // HasOthers reports whether an organization has members besides m. If it has and m is the only active owner, it also returns a

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"sync"
 
 	"sluice/authapi/account"
 	"sluice/authapi/account/organization"
@@ -31,7 +30,7 @@ func (s *Service) DeleteOrganization(ctx context.Context, by Operator, id, note 
 func checkDeletable(org Organization) error {
 	switch {
 	case org.ID == DefaultOrgID:
-		return errConflict("the organization default belongs to the operators and cannot be deleted")
+		return web.Conflict("the organization default belongs to the operators and cannot be deleted")
 	case org.Seller && org.DeletedAt == nil:
 		return organization.SellerNotDeleted(org.ID)
 	}
@@ -166,13 +165,7 @@ const deletesAtOnce = 16
 // proposeAll stops after the first error.
 func (r repair) proposeAll(ctx context.Context, commands []state.Command) error {
 	for some := range slices.Chunk(commands, deletesAtOnce) {
-		failures := make([]error, len(some))
-		var wg sync.WaitGroup
-		for i, cmd := range some {
-			wg.Go(func() { failures[i] = r.propose(ctx, cmd) })
-		}
-		wg.Wait()
-		if err := cmp.Or(failures...); err != nil {
+		if err := cmp.Or(replica.Failures(some, func(i int) error { return r.propose(ctx, some[i]) })...); err != nil {
 			return err
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"sluice/authapi/account"
 	"sluice/authapi/replica"
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -42,7 +43,7 @@ func (r repair) setUserDisabled(ctx context.Context, name string, disabled bool,
 		return User{}, operatorError(err)
 	}
 	if disabled && user.KeepSellerKeys && keepSellerKeys == nil {
-		return User{}, errConflict("the user is already disabled, and the user's keys in sellers keep working; " +
+		return User{}, web.Conflict("the user is already disabled, and the user's keys in sellers keep working; " +
 			"to stop them, send keep_seller_keys: false, or repeat `sluice user disable` with --yes")
 	}
 	cmd := state.SetUserDisabled{UserID: user.ID, Disabled: disabled, At: r.now(), Reason: account.EndDisabled, KeepSellerKeys: keepSellerKeys != nil && *keepSellerKeys}

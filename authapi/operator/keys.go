@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 
 	"sluice/authapi/account/organization"
 	"sluice/authapi/replica"
@@ -290,17 +289,14 @@ func (s *Service) RevokeKeys(ctx context.Context, by Operator, organizationID, n
 		after = keys[len(keys)-1].ID
 		keys = slices.DeleteFunc(keys, func(k state.APIKey) bool { return k.RevokedAt != 0 }) // they ended with the key that made them
 		for keys := range slices.Chunk(keys, revokesAtOnce) {
-			failures, times := make([]error, len(keys)), make([]int64, len(keys))
-			var wg sync.WaitGroup
-			for i := range keys {
-				wg.Go(func() {
-					failures[i] = s.revokeForOperator(ctx, by, &keys[i], note, revocationKind{amongAll: true, run: run})
-					if failures[i] == nil {
-						times[i], failures[i] = s.undoableSince(&keys[i])
-					}
-				})
-			}
-			wg.Wait()
+			times := make([]int64, len(keys))
+			failures := replica.Failures(keys, func(i int) error {
+				err := s.revokeForOperator(ctx, by, &keys[i], note, revocationKind{amongAll: true, run: run})
+				if err == nil {
+					times[i], err = s.undoableSince(&keys[i])
+				}
+				return err
+			})
 			for i, err := range failures {
 				if err == nil {
 					done.Revoked++

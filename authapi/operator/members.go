@@ -2,7 +2,6 @@ package operator
 
 import (
 	"errors"
-	"net/http"
 
 	"sluice/authapi/account/organization"
 	"sluice/authapi/replica"
@@ -29,7 +28,7 @@ func (s *Service) FindOrganization(id string) (Organization, error) {
 	})
 	switch {
 	case errors.Is(err, ErrNoSubject):
-		return Organization{}, web.NewProblem(http.StatusNotFound, state.CodeNotFound, "there is no such organization")
+		return Organization{}, errNoSuchOrganization()
 	case err != nil:
 		return Organization{}, err
 	}

@@ -84,7 +84,7 @@ func (s *Service) ReinstateKey(ctx context.Context, by Operator, name, note stri
 }
 
 func errStaysRevoked(cause state.Cause) error {
-	return errConflict("the API key cannot be reinstated: " + staysRevoked[cause].Detail)
+	return web.Conflict("the API key cannot be reinstated: " + staysRevoked[cause].Detail)
 }
 
 // ReinstateKeys undoes one run of [Service.RevokeKeys]: the one that started exactly at since (RFC 3339), or the only one since then.
@@ -105,7 +105,7 @@ func (s *Service) ReinstateKeys(ctx context.Context, by Operator, organizationID
 		return done, err
 	}
 	if org.DeletedAt != nil {
-		return done, errConflict("the organization was deleted, so its keys cannot be reinstated")
+		return done, web.Conflict("the organization was deleted, so its keys cannot be reinstated")
 	}
 	run, left, err := r.chooseRun(organizationID, from)
 	if err != nil {
@@ -141,12 +141,10 @@ func (s *Service) ReinstateKeys(ctx context.Context, by Operator, organizationID
 func (r repair) undoRun(ctx context.Context, organizationID string, run revocationRun) (rows []byte, err error) {
 	for round := range slices.Chunk(run.keys, commandsAtOnce*reinstatesAtOnce) {
 		parts := slices.Collect(slices.Chunk(round, reinstatesAtOnce))
-		indexes, results, failures := make([]int, len(parts)), make([][]byte, len(parts)), make([]error, len(parts))
-		for i := range indexes {
-			indexes[i] = i
-		}
-		replica.Concurrently(indexes, func(i int) {
-			results[i], failures[i] = r.reinstate(ctx, organizationID, state.ReinstateKeys{KeyIDs: parts[i], OnlyAllKeys: true, Run: run.stored()})
+		results := make([][]byte, len(parts))
+		failures := replica.Failures(parts, func(i int) (err error) {
+			results[i], err = r.reinstate(ctx, organizationID, state.ReinstateKeys{KeyIDs: parts[i], OnlyAllKeys: true, Run: run.stored()})
+			return err
 		})
 		if err := cmp.Or(failures...); err != nil {
 			return nil, err

@@ -14,7 +14,7 @@ import (
 // checkRole returns an error unless members of the organization can have this role.
 func checkRole(organizationID, role string) error {
 	if organizationID == DefaultOrgID && role == state.RoleOwner {
-		return errConflict("the organization default belongs to the operators and has no owners: make the user an admin")
+		return web.Conflict("the organization default belongs to the operators and has no owners: make the user an admin")
 	}
 	return web.InvalidFields(organization.CheckRole(role, nil))
 }
@@ -39,9 +39,9 @@ func (r repair) newcomer(organizationID, name, role string) (*state.User, error)
 	case err != nil:
 		return nil, err
 	case user.DisabledAt != 0:
-		return nil, errConflict("the user is disabled; enable the user first")
+		return nil, web.Conflict("the user is disabled; enable the user first")
 	case r.cfg.Auth.MustVerify(user): // it may be a stranger's, who would keep the role after correcting the address
-		return nil, errConflict("anyone may have registered this account, because its address is not verified; wait until the user has verified it")
+		return nil, web.Conflict("anyone may have registered this account, because its address is not verified; wait until the user has verified it")
 	}
 	if err := r.checkAddress(user, name); err != nil {
 		return nil, err
@@ -58,7 +58,7 @@ func (r repair) checkAddress(user *state.User, name string) error {
 	if err != nil || user.OwnsEmail(identities) || user.UnclaimedAs(len(identities) > 0) != "" {
 		return err
 	}
-	return errConflict("anyone may have registered this address, because it is not verified; if the account " + user.Username +
+	return web.Conflict("anyone may have registered this address, because it is not verified; if the account " + user.Username +
 		" belongs to the person you mean, name it by its id " + user.ID)
 }
 

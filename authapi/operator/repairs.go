@@ -2,7 +2,6 @@ package operator
 
 import (
 	"context"
-	"net/http"
 
 	"sluice/authapi/account/organization"
 	"sluice/authapi/replica"
@@ -30,10 +29,6 @@ func (r repair) propose(ctx context.Context, cmd state.Command) error {
 	}
 	_, err := r.commit(ctx, cmd)
 	return operatorError(err)
-}
-
-func errConflict(detail string) error {
-	return web.NewProblem(http.StatusConflict, state.CodeConflict, detail)
 }
 
 // lookUpOrganization finds an organization that is about to be changed, even a deleted one.
@@ -133,7 +128,7 @@ func (s *Service) UpdateKeyIf(ctx context.Context, by Operator, name, tag string
 	}
 	if err := r.propose(ctx, cmd); err != nil {
 		if now, _ := s.KeyTag(name); tag != "" && now != "" && now != tag { // on this listener, a 412 asks whether the level may rise
-			return Key{}, errConflict("the key has changed since it was read")
+			return Key{}, web.Conflict("the key has changed since it was read")
 		}
 		return Key{}, err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"sluice/authapi/account/organization"
 	"sluice/authapi/replica"
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -223,5 +224,5 @@ func (s *Service) errSeveralRuns(organizationID string, runs []revocationRun) er
 		}
 		fmt.Fprintf(&text, "\n  sluice key reinstate --organization %s --since %s  # %s", organizationID, exactTimeOrEmpty(run.start), about)
 	}
-	return errConflict(text.String())
+	return web.Conflict(text.String())
 }

@@ -11,6 +11,7 @@ import (
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/replica"
+	"sluice/authapi/web"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
@@ -50,7 +51,7 @@ const (
 func (s *Service) DisableOrganization(ctx context.Context, by Operator, id string, dryRun bool, note string) (Suspension, error) {
 	return inOrganization(ctx, s, id, note, func(ctx context.Context, org *state.Organization) (_ Suspension, err error) {
 		if org.ID == state.DefaultOrgID {
-			return Suspension{}, errConflict("the organization default cannot be disabled; to suspend one of its customers, run `sluice owner set OWNER --disable`")
+			return Suspension{}, web.Conflict("the organization default cannot be disabled; to suspend one of its customers, run `sluice owner set OWNER --disable`")
 		}
 		if !dryRun { // first, so that counting does not delay it
 			if org, err = s.setDisabled(ctx, by, org.ID, true, note); err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -21,6 +22,18 @@ func (c *Client) CatchUpToRead() {
 	if err := c.cluster.CatchUp(ctx); err != nil {
 		c.log.Debug("read without catching up", "error", err)
 	}
+}
+
+// Existing is [Found] for an id that a client has sent. It returns a 404 instead of nil.
+func Existing[T any](c *Client, id string, read func(id string) (*T, error)) (*T, error) {
+	if !web.PlainID(id) {
+		return nil, web.NotFound()
+	}
+	entity, err := Found(c, func() (*T, error) { return read(id) })
+	if entity == nil && err == nil {
+		return nil, web.NotFound()
+	}
+	return entity, err
 }
 
 // Found returns the result of read. If that is nil, it catches up and reads again, because another node may just have created

@@ -10,6 +10,16 @@ import (
 // maxWaiting is the maximum number of one request's charges that wait at the same time.
 const maxWaiting = 100
 
+// Failures is [Concurrently] for the entries of a list. It returns the results of do, in the order of the list.
+func Failures[T any](list []T, do func(i int) error) []error {
+	indexes, failures := make([]int, len(list)), make([]error, len(list))
+	for i := range indexes {
+		indexes[i] = i
+	}
+	Concurrently(indexes, func(i int) { failures[i] = do(i) })
+	return failures
+}
+
 // Concurrently calls do for each index, up to 100 calls at a time, and waits for all of them.
 func Concurrently(indexes []int, do func(int)) {
 	if len(indexes) == 1 {

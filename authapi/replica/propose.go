@@ -54,6 +54,14 @@ func (c *Client) Propose(ctx context.Context, cmd state.Command) (state.Result, 
 	return res, res.Err()
 }
 
+// ProposeUnlessGone is Propose for a command whose object may have ended meanwhile. It returns nil for [state.CodeNotFound].
+func (c *Client) ProposeUnlessGone(ctx context.Context, cmd state.Command) error {
+	if _, err := c.Propose(ctx, cmd); !RefusedWith(err, state.CodeNotFound) {
+		return err
+	}
+	return nil
+}
+
 func unknown(err error) bool {
 	return errors.Is(err, state.ErrUnknown) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
 }

@@ -250,6 +250,11 @@ func NoCredential() *Problem {
 	return NewProblem(http.StatusUnauthorized, "authentication_required", "this needs a credential")
 }
 
+// Conflict returns the 409 for a change that does not fit the present state.
+func Conflict(detail string) *Problem {
+	return NewProblem(http.StatusConflict, state.CodeConflict, detail)
+}
+
 // MissingScope returns the 403 for a credential that lacks a required scope. scopes is a list separated by spaces.
 func MissingScope(scopes string) *Problem {
 	p := NewProblem(http.StatusForbidden, "insufficient_scope", "the credential lacks the scope "+scopes)

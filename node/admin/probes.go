@@ -51,7 +51,7 @@ func (a *Inquiry) askAboutProbe(ctx context.Context, path, id string, serve func
 		ProbeGaps: adminapi.ProbeGaps{MissingNodes: []string{}, OlderNodes: []string{}, IncompleteNodes: []string{}},
 	}
 	if !requestlog.ValidProbeID(id) {
-		return all, invalidParameter("id must be a random value of 16 to 64 letters and digits")
+		return all, invalidInput("id must be a random value of 16 to 64 letters and digits")
 	}
 	names := a.membership.NodeNames()
 	for _, reply := range peer.AskAll(ctx, a.network.Client(), a.membership.Members(), path, id, maxProbeReply, serve) {

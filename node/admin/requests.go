@@ -77,12 +77,12 @@ func parseRequestsCursor(text string) (c requestsCursor, err error) {
 		err = cbor.Unmarshal(data, &c)
 	}
 	if err != nil || len(c) == 0 {
-		return c, invalidParameter("after must be the cursor of an earlier response")
+		return c, invalidInput("after must be the cursor of an earlier response")
 	}
 	return c, nil
 }
 
-func invalidParameter(detail string) error {
+func invalidInput(detail string) error {
 	return web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", detail)
 }
 
@@ -161,15 +161,15 @@ func parseRequestsQuestion(query url.Values) (q requestsQuestion, err error) {
 	q.Filter = requestlog.Filter{Organization: query.Get("organization_id"), Key: query.Get("key_id"), Owner: query.Get("owner"), Route: query.Get("route")}
 	q.Limit = defaultRequests
 	if query.Has("route") && q.Filter.Route == "" {
-		return q, invalidParameter("route is empty: leave the parameter out to select all")
+		return q, invalidInput("route is empty: leave the parameter out to select all")
 	}
 	if q.Filter.Key != "" && !strings.HasPrefix(q.Filter.Key, web.IDKey+"_") {
-		return q, invalidParameter("key_id must be the id of a key, which begins with key_")
+		return q, invalidInput("key_id must be the id of a key, which begins with key_")
 	}
 	if query.Has("limit") {
 		q.Limit, err = strconv.Atoi(query.Get("limit"))
 		if err != nil || q.Limit < 1 || q.Limit > adminapi.MaxRequests {
-			return q, invalidParameter("limit must be a number from 1 to " + strconv.Itoa(adminapi.MaxRequests))
+			return q, invalidInput("limit must be a number from 1 to " + strconv.Itoa(adminapi.MaxRequests))
 		}
 	}
 	if query.Has("status") {
@@ -194,7 +194,7 @@ func parseStatuses(text string) (from, to int, err error) {
 		return http.StatusBadRequest, 999, nil
 	}
 	if !statusForm.MatchString(text) {
-		return 0, 0, invalidParameter("status must be a number such as 429, a class such as 5xx, or failed")
+		return 0, 0, invalidInput("status must be a number such as 429, a class such as 5xx, or failed")
 	}
 	from, _ = strconv.Atoi(strings.ReplaceAll(text, "x", "0")) // statusForm has checked the digits
 	to, _ = strconv.Atoi(strings.ReplaceAll(text, "x", "9"))

@@ -21,22 +21,18 @@ import (
 
 const subjectBucket = explain.KindBucket
 
-func invalidSubject(detail string) error {
-	return web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", detail)
-}
-
 // subjectOf finds whom a query is about, and all that counts it. If the query's text names several subjects, it returns the one
 // that was refused last, and all of them as matches.
 func (a *Server) subjectOf(ctx context.Context, q adminapi.LimitsQuery) (s policy.Subject, matches []explain.Match, err error) {
 	switch {
 	case (q.Subject == "") == (q.KeySHA256 == ""):
-		err = invalidSubject("give either subject or key_sha256")
+		err = invalidInput("give either subject or key_sha256")
 	case explain.IsSecret(q.Subject): // it must stay out of URLs and logs
-		err = invalidSubject("this is an API key itself: name it by its id (key_…), or by its SHA-256 as key_sha256 in the body of a POST")
+		err = invalidInput("this is an API key itself: name it by its id (key_…), or by its SHA-256 as key_sha256 in the body of a POST")
 	case q.KeySHA256 != "":
 		hash, malformed := hex.DecodeString(q.KeySHA256)
 		if malformed != nil || len(hash) != 32 {
-			return s, nil, invalidSubject("key_sha256 must be 64 hexadecimal digits")
+			return s, nil, invalidInput("key_sha256 must be 64 hexadecimal digits")
 		}
 		s, err = a.cfg.API.Operator.SubjectByKey([32]byte(hash))
 	default:
@@ -44,7 +40,7 @@ func (a *Server) subjectOf(ctx context.Context, q adminapi.LimitsQuery) (s polic
 	}
 	switch {
 	case errors.Is(err, operator.ErrSubject):
-		err = invalidSubject("subject names no key, owner, user, organization, address, bucket or remembered refusal; " +
+		err = invalidInput("subject names no key, owner, user, organization, address, bucket or remembered refusal; " +
 			"try an id (key_…, usr_…, org_…), owner:ORGANIZATION:OWNER, check:ORGANIZATION:KEY or descriptor:DOMAIN:KEY=VALUE; " +
 			"host:HOST, header:NAME=VALUE and path:NAME=VALUE need a policy that counts by them; " +
 			"a customer of another issuer is found only after a limit has refused it")
@@ -85,7 +81,7 @@ func ambiguous(matches []explain.Match) error {
 	for i, m := range matches {
 		texts[i] = m.String()
 	}
-	return invalidSubject("subject has several matches, so nothing was reset; name one of them: " + strings.Join(texts, "; "))
+	return invalidInput("subject has several matches, so nothing was reset; name one of them: " + strings.Join(texts, "; "))
 }
 
 // selectBuckets narrows a subject to the buckets that the query selects, and returns the rest. If the query names no policy, shared
@@ -99,11 +95,11 @@ func selectBuckets(s *policy.Subject, q adminapi.LimitsQuery, shared bool) (rest
 	s.Buckets, s.Windowless = slices.DeleteFunc(s.Buckets, other), slices.DeleteFunc(s.Windowless, other)
 	switch {
 	case q.Policy != "" && slices.Contains(s.Others, q.Policy):
-		err = invalidSubject(fmt.Sprintf("policy %s counts by more than this subject: name the bucket itself", q.Policy))
+		err = invalidInput(fmt.Sprintf("policy %s counts by more than this subject: name the bucket itself", q.Policy))
 	case (q.Policy != "" || q.Route != "") && len(s.Buckets)+len(s.Windowless) == 0:
 		err = web.NewAdminProblem(http.StatusNotFound, "not_found", "no such policy counts this subject")
 	case len(s.Buckets) > settings.MaxExplained:
-		err = invalidSubject(fmt.Sprintf(
+		err = invalidInput(fmt.Sprintf(
 			"%d buckets count this subject, but one call handles at most %d: name a policy, or a route", len(s.Buckets), settings.MaxExplained))
 	}
 	return rest, err

@@ -315,15 +315,9 @@ func (s *Service) revocableKey(c *edge.Call) (key *state.APIKey, deleted bool, e
 
 // visibleKey is managedKey for any id. It also returns a revoked key.
 func (s *Service) visibleKey(c *edge.Call, id string) (*state.APIKey, error) {
-	if !web.PlainID(id) {
-		return nil, web.NotFound()
-	}
-	key, err := replica.Found(s.cfg.Cluster, func() (*state.APIKey, error) { return s.cfg.State.Key(id) })
+	key, err := replica.Existing(s.cfg.Cluster, id, s.cfg.State.Key)
 	if err != nil {
 		return nil, err
-	}
-	if key == nil {
-		return nil, web.NotFound()
 	}
 	if _, err := s.Allow(c, OpManageKeys, key.OrganizationID); err != nil {
 		if p, ok := errors.AsType[*web.Problem](err); ok && p.Concern() != nil {

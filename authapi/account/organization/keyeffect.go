@@ -95,7 +95,7 @@ func CheckEnable(key *state.APIKey) error {
 	if key.Makers == nil || key.Makers.DisabledBy == "" {
 		return nil
 	}
-	return conflict(fmt.Sprintf("the key descends from %s, which is disabled; enable that key first", key.Makers.DisabledBy))
+	return web.Conflict(fmt.Sprintf("the key descends from %s, which is disabled; enable that key first", key.Makers.DisabledBy))
 }
 
 // CheckUpdate returns a 409 if the key's makers would keep an update from having its effect, whoever asks for it.
@@ -104,7 +104,7 @@ func CheckUpdate(key *state.APIKey, cmd *state.UpdateKey) error {
 		return CheckEnable(key)
 	}
 	if key.Suspended() && cmd.Owner != nil && *cmd.Owner == "" {
-		return conflict("without an owner the key would be revoked, as its parent key is; enable the key first")
+		return web.Conflict("without an owner the key would be revoked, as its parent key is; enable the key first")
 	}
 	return nil
 }

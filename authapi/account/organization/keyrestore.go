@@ -1,9 +1,9 @@
 package organization
 
 import (
+	"cmp"
 	"context"
-	"net/http"
-	"sync"
+	"slices"
 	"time"
 
 	"sluice/authapi/edge"
@@ -101,9 +101,9 @@ func (f *KeyFilter) OnlyRestorable(maker *state.APIKey, beforeLeak string, now t
 	case !ok || before <= 0:
 		return web.Invalid("before", "must be a time before the key leaked, like 2030-01-02T15:04:05Z; keys that were shown or changed since then stay disabled")
 	case maker.RevokedAt == 0:
-		return conflict("this key is not revoked; if it is disabled, enable it, and the keys that it created work again")
+		return web.Conflict("this key is not revoked; if it is disabled, enable it, and the keys that it created work again")
 	case maker.Binds&state.BindsSuspension == 0:
-		return conflict("the revocation of this key disabled no keys; give the id that the disabled keys show as disabled_by")
+		return web.Conflict("the revocation of this key disabled no keys; give the id that the disabled keys show as disabled_by")
 	case before > now.Add(clockSlack).UnixMilli():
 		return web.Invalid("before", "is in the future, so it would enable a thief's keys too; give a time before the key leaked")
 	}
@@ -114,23 +114,10 @@ func (f *KeyFilter) OnlyRestorable(maker *state.APIKey, beforeLeak string, now t
 // ProposeUpdates proposes commands side by side. It skips keys that were revoked meanwhile. After an error, some commands may be done.
 func ProposeUpdates(ctx context.Context, to *replica.Client, cmds []state.UpdateKey) error {
 	ctx = replica.WithWatcher(ctx, nil) // a warning for each of thousands of keys would help nobody
-	for len(cmds) > 0 {
-		failures := make([]error, min(restoresAtOnce, len(cmds)))
-		var wg sync.WaitGroup
-		for i := range failures {
-			wg.Go(func() { _, failures[i] = to.Propose(ctx, cmds[i]) })
+	for some := range slices.Chunk(cmds, restoresAtOnce) {
+		if err := cmp.Or(replica.Failures(some, func(i int) error { return to.ProposeUnlessGone(ctx, some[i]) })...); err != nil {
+			return err
 		}
-		wg.Wait()
-		for _, err := range failures {
-			if err != nil && !replica.RefusedWith(err, state.CodeNotFound) {
-				return err
-			}
-		}
-		cmds = cmds[len(failures):]
 	}
 	return nil
-}
-
-func conflict(detail string) *web.Problem {
-	return web.NewProblem(http.StatusConflict, "conflict", detail)
 }

@@ -44,7 +44,7 @@ func CheckRotate(key *state.APIKey, now time.Time) error {
 	if key.State(now.UnixMilli()) != state.KeyExpired {
 		return nil
 	}
-	return conflict("the key expired at " + web.FormatTime(key.ExpiresAt) + ", so a new secret would not work; " +
+	return web.Conflict("the key expired at " + web.FormatTime(key.ExpiresAt) + ", so a new secret would not work; " +
 		"change its expires_at first, or create another key")
 }
 

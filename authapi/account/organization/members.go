@@ -154,17 +154,7 @@ func (s *Service) handleGetMember(c *edge.Call) error {
 
 // memberOf finds a member of an organization that the caller may look into.
 func (s *Service) memberOf(a Access, userID string) (*state.Membership, error) {
-	if !web.PlainID(userID) {
-		return nil, web.NotFound()
-	}
-	m, err := replica.Found(s.cfg.Cluster, func() (*state.Membership, error) { return s.cfg.State.Membership(a.org.ID, userID) })
-	if err != nil {
-		return nil, err
-	}
-	if m == nil {
-		return nil, web.NotFound()
-	}
-	return m, nil
+	return replica.Existing(s.cfg.Cluster, userID, func(id string) (*state.Membership, error) { return s.cfg.State.Membership(a.org.ID, id) })
 }
 
 func (s *Service) writeMember(c *edge.Call, status int, m *state.Membership) error {

@@ -185,7 +185,7 @@ func (s *Service) checkPolicy(ctx context.Context, q *query) error {
 // key of another organization is not found.
 func (s *Service) find(organizationID, keyID string) (org *state.Organization, key *state.APIKey, err error) {
 	if keyID != "" {
-		key, err = found(s, keyID, s.cfg.State.Key)
+		key, err = replica.Existing(s.cfg.Cluster, keyID, s.cfg.State.Key)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -195,20 +195,9 @@ func (s *Service) find(organizationID, keyID string) (org *state.Organization, k
 		organizationID = key.OrganizationID
 	}
 	if organizationID != "" {
-		org, err = found(s, organizationID, func(id string) (*state.Organization, error) { return organization.Read(s.cfg.State, id) })
+		org, err = replica.Existing(s.cfg.Cluster, organizationID, func(id string) (*state.Organization, error) { return organization.Read(s.cfg.State, id) })
 	}
 	return org, key, err
-}
-
-func found[T any](s *Service, id string, read func(string) (*T, error)) (*T, error) {
-	if !web.PlainID(id) {
-		return nil, web.NotFound()
-	}
-	entity, err := replica.Found(s.cfg.Cluster, func() (*T, error) { return read(id) })
-	if entity == nil && err == nil {
-		return nil, web.NotFound()
-	}
-	return entity, err
 }
 
 // Quotas returns what is left for a key, otherwise for an owner, otherwise for the organization.

@@ -6,6 +6,7 @@ import (
 
 	"sluice/authapi/account/organization"
 	"sluice/authapi/edge"
+	"sluice/authapi/replica"
 	"sluice/authapi/web"
 	"sluice/authapi/web/header"
 	"sluice/raftfsm/state"
@@ -51,7 +52,7 @@ func (s *Service) handleOwnReport(c *edge.Call) (err error) {
 	if c.Principal.Foreign != nil {
 		r.self = &state.APIKey{Owner: c.Principal.Owner}
 	} else {
-		r.self, err = found(s, c.Principal.KeyID, s.cfg.State.Key)
+		r.self, err = replica.Existing(s.cfg.Cluster, c.Principal.KeyID, s.cfg.State.Key)
 		if err != nil {
 			return err
 		}

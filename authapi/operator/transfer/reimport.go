@@ -151,18 +151,12 @@ func (r *reimport) send(ctx context.Context) error {
 		return nil
 	}
 	clear(r.planned)
-	indexes, failures := make([]int, len(changes)), make([]error, len(changes))
-	for i := range indexes {
-		indexes[i] = i
-	}
-	replica.Concurrently(indexes, func(i int) {
+	return cmp.Or(replica.Failures(changes, func(i int) (err error) {
 		for _, cmd := range changes[i] {
-			if _, err := r.Cluster.Propose(ctx, cmd); !replica.RefusedWith(err, state.CodeNotFound) { // it has ended meanwhile
-				failures[i] = cmp.Or(failures[i], err)
-			}
+			err = cmp.Or(err, r.Cluster.ProposeUnlessGone(ctx, cmd))
 		}
-	})
-	return cmp.Or(failures...)
+		return err
+	})...)
 }
 
 // revokeKey counts the line of a revoked key, and returns its command. deleted is as in replica.Revocable.
