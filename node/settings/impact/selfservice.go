@@ -97,7 +97,7 @@ func (c *Change) SelfServiceNotes() ([]string, error) {
 		return org.ID
 	})
 	notes, err := s.notes()
-	if len(notes) > 0 && c.After.SelfServiceScopes() != nil {
+	if len(notes) > 0 {
 		notes = slices.Insert(notes, 0, "scopes.self_service changes the following for organizations that are not sellers. "+
 			"If one of them really sells to its own customers, first run `sluice org set-seller ORGANIZATION`, which keeps it as it is")
 	}
@@ -106,9 +106,6 @@ func (c *Change) SelfServiceNotes() ([]string, error) {
 
 // SellerNotes says what follows if org has just become a seller, or has ceased to be one, under the settings c.After.
 func (c *Change) SellerNotes(org *state.Organization) (notes []string, err error) {
-	if c.After.SelfServiceScopes() == nil {
-		return nil, nil
-	}
 	old := *org
 	old.Seller = !org.Seller
 	t := transition{standing{c.After, &old}, standing{c.After, org}}
