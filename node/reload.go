@@ -178,10 +178,3 @@ func (n *Node) ReloadCertificate() error {
 	problems = append(problems, n.network.ReloadCertificate())
 	return errors.Join(problems...)
 }
-
-// ReloadSecretsKeys reads the keys for secrets at rest from next and its files. They must include the key in use and decrypt
-// everything that this node needs. Otherwise it returns an error and keeps the previous keys.
-func (n *Node) ReloadSecretsKeys(next config.Config) error {
-	_, err := n.rotation.Reload(next)
-	return err
-}

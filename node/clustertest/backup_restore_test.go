@@ -241,7 +241,7 @@ func TestRestore_OtherKeyAsAdvised_Long(t *testing.T) {
 		t.Errorf("refused with %q", p.Detail)
 	}
 	m.Config.Secrets.PreviousKey = source.Members[0].Config.Secrets.Key
-	if err := m.Node.ReloadSecretsKeys(m.Config); err != nil {
+	if err := m.Node.Reload(func() (config.Config, error) { return m.Config, nil }); err != nil {
 		t.Fatal(err)
 	}
 	nodetest.SendBackup(t, m, "", data, 200)

@@ -9,6 +9,7 @@ package fsmtest
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -147,7 +148,12 @@ func (f *Fixture) Raises(want bool, fn func()) {
 // Digest returns the hash of the whole state.
 func Digest(t testing.TB, f *raftfsm.FSM) [32]byte {
 	t.Helper()
-	sum, err := f.Digest()
+	m, err := f.Moment()
+	if err != nil {
+		t.Fatalf("digest: %v", err)
+	}
+	defer m.Close()
+	sum, err := m.Digest(context.Background())
 	if err != nil {
 		t.Fatalf("digest: %v", err)
 	}
@@ -239,7 +245,7 @@ func (f *Fixture) Identities(name string) (providers []string) {
 func (f *Fixture) WantUsage(day uint16, want string) {
 	f.T.Helper()
 	got := map[uint8]uint64{}
-	err := f.View.EachUsage(state.UsageDay(day), func(_ state.UsageName, cells state.UsageCells) {
+	err := f.View.EachUsageIn(state.UsageDay(day), nil, func(_ state.UsageName, cells state.UsageCells, _ string) {
 		for len(cells) > 0 {
 			hour, counts := cells.Next()
 			got[hour] += counts[state.UsageAdmitted]

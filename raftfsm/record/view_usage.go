@@ -64,13 +64,8 @@ func (v *View) NextUsageDay(after state.UsageName) (day int, err error) {
 	return day, err
 }
 
-// EachUsage visits the rows whose names begin with prefix, in order. prefix holds at least a day. The arguments of visit are valid
-// only during the call.
-func (v *View) EachUsage(prefix state.UsageName, visit func(state.UsageName, state.UsageCells)) error {
-	return v.EachUsageIn(prefix, nil, func(name state.UsageName, cells state.UsageCells, _ string) { visit(name, cells) })
-}
-
-// EachUsageIn is EachUsage with the environment of each row's key. It is "" for a user's row, and for all rows if known is nil.
+// EachUsageIn visits the rows whose names begin with prefix, in order. prefix holds at least a day. The arguments of visit are valid
+// only during the call. The last is the environment of the row's key. It is "" for a user's row, and for all rows if known is nil.
 func (v *View) EachUsageIn(prefix state.UsageName, known *state.Environments, visit func(state.UsageName, state.UsageCells, string)) error {
 	return v.read(func(r Reading) error {
 		readKey := func(id string) (*state.APIKey, error) { return find[state.APIKey](r, APIKey.Key(id)) }

@@ -156,7 +156,7 @@ func TestTenant_OrganizationsShareRowsOfUsage(t *testing.T) {
 		}
 		f.Must(state.AddUsage{Run: "a", Batch: uint64(batch + 1), Rows: w.Rows, MaxRows: 30_000})
 		rows, requests := 0, uint64(0)
-		err := f.View.EachUsage(prefix, func(_ state.UsageName, cells state.UsageCells) {
+		err := f.View.EachUsageIn(prefix, nil, func(_ state.UsageName, cells state.UsageCells, _ string) {
 			rows, requests = rows+1, requests+cells.Total()[0]
 		})
 		summed := fsmtest.Get[state.UsageRoom](t)(f.View.UsageRoom(9, test.org)).Summed

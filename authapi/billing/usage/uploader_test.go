@@ -44,7 +44,7 @@ func TestRun_SendsALargeBatchEvenlyInItsTurn(t *testing.T) {
 			synctest.Wait()
 			complete := s.Answer(t.Context(), usage.Question{}).CompleteUntil > counted.UnixMilli()
 			var sum uint64
-			err := c.EachUsage(state.UsageDay(uint16(start.Unix()/86400)), func(_ state.UsageName, cells state.UsageCells) { sum += cells.Total()[0] })
+			err := c.EachUsageIn(state.UsageDay(uint16(start.Unix()/86400)), nil, func(_ state.UsageName, cells state.UsageCells, _ string) { sum += cells.Total()[0] })
 			if err != nil || sum < step.least || sum > step.most || complete != (sum == keys) {
 				t.Errorf("%+v: the cluster has %d requests, complete is %v, %v", step, sum, complete, err)
 			}

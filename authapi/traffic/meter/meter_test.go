@@ -72,7 +72,7 @@ func (c cluster) after(m *Meter) map[Who]state.UsageCounts {
 	}
 	sums := map[Who]state.UsageCounts{}
 	for day := range uint16(2) {
-		c.EachUsage(state.UsageDay(uint16(noon.Unix()/86400)+day), func(name state.UsageName, cells state.UsageCells) {
+		c.EachUsageIn(state.UsageDay(uint16(noon.Unix()/86400)+day), nil, func(name state.UsageName, cells state.UsageCells, _ string) {
 			organization, owner, subject := name.Parts()
 			who, sum := Who{string(organization), string(owner), string(subject)}, cells.Total()
 			sum.Add(sums[who])

@@ -40,7 +40,7 @@ func (c cluster) wantRows(m *Meter, want map[string]uint64) {
 	c.t.Helper()
 	c.after(m)
 	got := map[string]uint64{}
-	c.EachUsage(state.UsageDay(uint16(noon.Unix()/86400)), func(name state.UsageName, cells state.UsageCells) {
+	c.EachUsageIn(state.UsageDay(uint16(noon.Unix()/86400)), nil, func(name state.UsageName, cells state.UsageCells, _ string) {
 		l := name.Labels()
 		got[fmt.Sprintf("%s,%s,%d,%s", l.Route, l.Tag, l.Measure, l.Policy)] += cells.Total()[0]
 	})
@@ -88,7 +88,7 @@ func TestRecord_UnstatedOutlivesAKill(t *testing.T) {
 	}
 	c, got := newCluster(t), map[string]state.UsageCounts{}
 	c.after(crash(t, m, "boot"))
-	c.EachUsage(state.UsageDay(uint16(noon.Unix()/86400)), func(name state.UsageName, cells state.UsageCells) {
+	c.EachUsageIn(state.UsageDay(uint16(noon.Unix()/86400)), nil, func(name state.UsageName, cells state.UsageCells, _ string) {
 		if l := name.Labels(); l.Measure == state.MeasureUnstated {
 			got[string(l.Policy)] = cells.Total()
 		}

@@ -10,6 +10,7 @@ import (
 	"sluice/limiter/base/longtest"
 	"sluice/node/adminapi"
 	"sluice/node/base/tomlfile"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 	"sluice/node/secret"
 )
@@ -89,7 +90,7 @@ func rotateKeyAtRest(t *testing.T, c *nodetest.Cluster, ahead *atomic.Int64, rec
 			if m.Node == nil {
 				continue
 			}
-			if err := m.Node.ReloadSecretsKeys(m.Config); err != nil {
+			if err := m.Node.Reload(func() (config.Config, error) { return m.Config, nil }); err != nil {
 				return fmt.Errorf("node %d: %w", i, err)
 			}
 		}

@@ -93,7 +93,7 @@ func TestSecretsKey_RotatedInARunningCluster_Long(t *testing.T) {
 	reload := func(i int, key, previous string) error {
 		cfg := configs[i]
 		cfg.Secrets.KeyFile, cfg.Secrets.PreviousKeyFile = key, previous
-		return c.Members[i].Node.ReloadSecretsKeys(cfg)
+		return c.Members[i].Node.Reload(func() (config.Config, error) { return cfg, nil })
 	}
 	if err := reload(0, newKey, ""); err == nil || !strings.Contains(err.Error(), "may still be needed") && !strings.Contains(err.Error(), "is not among them") {
 		t.Errorf("the key in use was taken out: %v", err)
@@ -238,7 +238,7 @@ func TestSecretsKey_JoinDuringARotation_Long(t *testing.T) {
 	c.WaitReady()
 	cfg := c.Members[0].Config
 	cfg.Secrets.Key, cfg.Secrets.PreviousKey = tomlfile.Secret(second), tomlfile.Secret(first)
-	if err := c.Members[0].Node.ReloadSecretsKeys(cfg); err != nil {
+	if err := c.Members[0].Node.Reload(func() (config.Config, error) { return cfg, nil }); err != nil {
 		t.Fatal(err)
 	}
 	nodetest.Exchange(t, "POST", nodetest.AdminURL(c.Members[0])+"/secrets/rotate", "", struct{}{}, nil, 200)
@@ -309,7 +309,7 @@ func TestSecretsKey_MissingAfterARestore(t *testing.T) {
 	}
 	cfg := configs[1]
 	cfg.Secrets.PreviousKey = former
-	if err := c.Members[1].Node.ReloadSecretsKeys(cfg); err != nil {
+	if err := c.Members[1].Node.Reload(func() (config.Config, error) { return cfg, nil }); err != nil {
 		t.Fatal(err)
 	}
 	missing("0", "0")

@@ -12,7 +12,6 @@ import (
 	"sluice/node/cluster/clustertime"
 	"sluice/node/cluster/peer"
 	"sluice/node/config"
-	"sluice/node/datadir"
 	"sluice/node/membership"
 	"sluice/node/secret"
 )
@@ -31,11 +30,7 @@ func (s *recoveredStores) refuseWithLeader(ctx context.Context, network *peer.Ne
 	if err != nil {
 		return fmt.Errorf("read nodes: %w", err)
 	}
-	var members []datadir.Member
-	for _, m := range r.Members {
-		members = append(members, datadir.Member(m))
-	}
-	found := findLeader(ctx, network, membership.KnownAddresses(cfg, s.clusterID, members, infos, o.Now()), cfg.Raft.ElectionTime())
+	found := findLeader(ctx, network, membership.KnownAddresses(cfg, s.clusterID, r.Members, infos, o.Now()), cfg.Raft.ElectionTime())
 	if found == nil {
 		return context.Cause(ctx) // a search that was stopped proves nothing
 	}

@@ -69,28 +69,21 @@ type Options struct {
 	Enter func(dir string, work func(path string) error) error
 }
 
-// RecoveredMember is a member of the cluster before the recovery.
-type RecoveredMember struct {
-	ID      string `json:"id"`
-	Address string `json:"address"`
-	Voter   bool   `json:"voter"`
-}
-
 // Recovery is what Recover found, and did or would do.
 type Recovery struct {
-	Node          string            `json:"node"`
-	Cluster       string            `json:"cluster_id"` // before the recovery
-	Becomes       string            `json:"becomes"`    // the new id; "" if not chosen yet
-	LastIndex     uint64            `json:"last_index"` // the best survivor has the highest LastTerm, then LastIndex
-	LastTerm      uint64            `json:"last_term"`
-	AppliedIndex  uint64            `json:"applied_index"`
-	SnapshotIndex uint64            `json:"snapshot_index"`
-	Members       []RecoveredMember `json:"members"`        // before the recovery
-	Lost          []string          `json:"lost"`           // node ids
-	NoSharesFrom  time.Time         `json:"no_shares_from"` // windows that begin from then until SharesFrom admit nothing
-	SharesFrom    time.Time         `json:"shares_from"`
-	Backup        string            `json:"backup"` // path of the copy; "" if nothing was done
-	Done          bool              `json:"done"`
+	Node          string           `json:"node"`
+	Cluster       string           `json:"cluster_id"` // before the recovery
+	Becomes       string           `json:"becomes"`    // the new id; "" if not chosen yet
+	LastIndex     uint64           `json:"last_index"` // the best survivor has the highest LastTerm, then LastIndex
+	LastTerm      uint64           `json:"last_term"`
+	AppliedIndex  uint64           `json:"applied_index"`
+	SnapshotIndex uint64           `json:"snapshot_index"`
+	Members       []datadir.Member `json:"members"`        // before the recovery
+	Lost          []string         `json:"lost"`           // node ids
+	NoSharesFrom  time.Time        `json:"no_shares_from"` // windows that begin from then until SharesFrom admit nothing
+	SharesFrom    time.Time        `json:"shares_from"`
+	Backup        string           `json:"backup"` // path of the copy; "" if nothing was done
+	Done          bool             `json:"done"`
 	// Quotas is true if the log keeps the quotas. NoSharesFrom and SharesFrom then concern only rates.
 	Quotas bool `json:"quotas"`
 	// LostShares lists the part of each configured rate that the recovery loses.
@@ -450,7 +443,7 @@ func (s *recoveredStores) describe(r *Recovery) error {
 		return fmt.Errorf("read raft configuration: %w", err)
 	}
 	for _, server := range configuration.Servers {
-		r.Members = append(r.Members, RecoveredMember{ID: string(server.ID), Address: string(server.Address), Voter: server.Suffrage == raft.Voter})
+		r.Members = append(r.Members, datadir.Member{ID: string(server.ID), Address: string(server.Address), Voter: server.Suffrage == raft.Voter})
 		if string(server.ID) != r.Node {
 			r.Lost = append(r.Lost, string(server.ID))
 		}

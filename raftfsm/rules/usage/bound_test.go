@@ -32,7 +32,7 @@ func TestAddUsage_SumsUpLikeEarlierVersions(t *testing.T) {
 	}
 	hash := sha256.New()
 	for _, day := range []uint16{9, 10} {
-		err := f.View.EachUsage(state.UsageDay(day), func(name state.UsageName, cells state.UsageCells) { fmt.Fprintln(hash, name, cells) })
+		err := f.View.EachUsageIn(state.UsageDay(day), nil, func(name state.UsageName, cells state.UsageCells, _ string) { fmt.Fprintln(hash, name, cells) })
 		if err != nil {
 			t.Fatal(err)
 		}
