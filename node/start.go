@@ -566,14 +566,13 @@ func (n *Node) startLimiter(ctx context.Context, removed error) error {
 
 // watchReady closes ready once every check passes, and started once the node serves.
 func (n *Node) watchReady() {
-	ticker := time.NewTicker(20 * time.Millisecond)
-	defer ticker.Stop()
+	ticker := time.Tick(20 * time.Millisecond)
 	var said string
 	next := time.Now().Add(10 * time.Second)
 	for serving := false; ; {
 		err := n.healthError()
 		if !n.keysAwaited.Load() && (err == nil || n.hasCurrentSettings()) {
-			n.awaitIssuerKeys(ticker.C)
+			n.awaitIssuerKeys(ticker)
 			continue
 		}
 		if !serving && (err == nil || n.cfg.ServesWithoutLeader() && n.api.Serves()) {
@@ -596,7 +595,7 @@ func (n *Node) watchReady() {
 			said, next = err.Error(), time.Now().Add(10*time.Second)
 			n.log.Info("not ready yet", "reason", said)
 		}
-		if !tick.Receive(n.ctx, ticker.C) {
+		if !tick.Receive(n.ctx, ticker) {
 			return
 		}
 	}

@@ -157,10 +157,9 @@ func (ss *streams) removeLocked(s *stream) {
 
 // check ends the streams that must not go on. It returns when none is open.
 func (ss *streams) check() {
-	ticker := time.NewTicker(streamCheck)
-	defer ticker.Stop()
+	ticker := time.Tick(streamCheck)
 	var list []*stream
-	for range ticker.C {
+	for range ticker {
 		ss.mu.Lock()
 		list = slices.AppendSeq(list[:0], maps.Keys(ss.all))
 		goesOn := len(list) > 0 && !ss.halted

@@ -195,13 +195,12 @@ func (n *shadowCounter) note(outcome limiter.Outcome) {
 
 // reportAll calls Report at intervals until Close.
 func (s *Shadows) reportAll() {
-	ticker := time.NewTicker(shadowLogEvery)
-	defer ticker.Stop()
+	ticker := time.Tick(shadowLogEvery)
 	for {
 		select {
 		case <-s.stop:
 			return
-		case <-ticker.C:
+		case <-ticker:
 			s.Report()
 		}
 	}

@@ -59,9 +59,8 @@ func (rp *Replica) WatchResumed(r *Raft, settings RaftSettings, leaderExpected b
 	}
 	rp.resumption.serves.Store(!leaderExpected)
 	interval := max(settings.ElectionTime()/resumeSearches, peer.StatusTimeout)
-	searches := time.NewTicker(interval)
-	defer searches.Stop()
-	for tick.Receive(rp.cfg.Context, searches.C) {
+	searches := time.Tick(interval)
+	for tick.Receive(rp.cfg.Context, searches) {
 		if rp.freshness.Confirmed() {
 			return
 		}

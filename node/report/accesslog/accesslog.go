@@ -249,10 +249,9 @@ func (w *Writer) awaitRequests() {
 	if off {
 		return
 	}
-	poll := time.NewTicker(10 * time.Millisecond)
-	defer poll.Stop()
+	poll := time.Tick(10 * time.Millisecond)
 	for end := time.Now().Add(lastRequests); w.cfg.Running() > 0 && time.Now().Before(end); {
-		<-poll.C
+		<-poll
 	}
 	w.drop(uint64(w.cfg.Running()), "requests are still running while the node stops")
 }

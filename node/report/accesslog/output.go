@@ -110,9 +110,8 @@ func endsInLine(file *os.File) bool {
 // growing reports whether a write was in progress when info was taken. Nodes can share a file, and the kernel shows a long write piece by piece.
 func growing(file *os.File, info fs.FileInfo) bool {
 	end := time.Now().Add(longestWrite - max(time.Since(info.ModTime()), 0))
-	poll := time.NewTicker(10 * time.Millisecond)
-	defer poll.Stop()
-	for ; ; <-poll.C {
+	poll := time.Tick(10 * time.Millisecond)
+	for ; ; <-poll {
 		if now, err := file.Stat(); err == nil && now.Size() != info.Size() {
 			return true
 		}

@@ -138,8 +138,7 @@ const abandonedAfter = 3 * time.Second
 func (c *devCluster) abandoned(ctx context.Context) <-chan struct{} {
 	closed := make(chan struct{})
 	go func() {
-		ticker := time.NewTicker(100 * time.Millisecond)
-		defer ticker.Stop()
+		ticker := time.Tick(100 * time.Millisecond)
 		for seen := time.Now(); time.Since(seen) < abandonedAfter; {
 			for _, n := range c.nodes {
 				if conn, err := net.DialTimeout("tcp", n.cfg.HTTP.Listen, time.Second); err == nil {
@@ -147,7 +146,7 @@ func (c *devCluster) abandoned(ctx context.Context) <-chan struct{} {
 					seen = time.Now()
 				}
 			}
-			if !tick.Receive(ctx, ticker.C) {
+			if !tick.Receive(ctx, ticker) {
 				return
 			}
 		}
@@ -208,10 +207,8 @@ func (c *Command) directory() (dir string, temporary bool, err error) {
 // an entry that a majority committed, so that a write can be taken. It asks nothing that a limit counts.
 func (c *devCluster) waitReady(ctx context.Context, say func(string, ...any)) bool {
 	client := &http.Client{Timeout: time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
-	ticker := time.NewTicker(50 * time.Millisecond)
-	defer ticker.Stop()
-	impatient := time.NewTicker(15 * time.Second)
-	defer impatient.Stop()
+	ticker := time.Tick(50 * time.Millisecond)
+	impatient := time.Tick(15 * time.Second)
 	for {
 		var missing []string
 		for i, url := range c.urls() {
@@ -225,9 +222,9 @@ func (c *devCluster) waitReady(ctx context.Context, say func(string, ...any)) bo
 		select {
 		case <-ctx.Done():
 			return false
-		case <-impatient.C:
+		case <-impatient:
 			say("not ready yet: %s", strings.Join(missing, "; "))
-		case <-ticker.C:
+		case <-ticker:
 		}
 	}
 }
