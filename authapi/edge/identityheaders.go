@@ -14,16 +14,21 @@ import (
 )
 
 // Claims reports whether a request header, in any spelling, holds a credential or may be set only by this node or a proxy.
-func (e *Edge) Claims(key []byte) bool { return identity.Reserved(key) || e.isIdentity(key) }
+func (e *Edge) Claims(key []byte) bool {
+	return identity.Reserved(key) || e.isIssuerHeader(key) || e.identity.HasCustom(key) // the other identity headers are reserved
+}
 
 // isIdentity reports whether a header, in any spelling, is one in which this node describes the caller.
-func (e *Edge) isIdentity(key []byte) bool {
+func (e *Edge) isIdentity(key []byte) bool { return e.isIssuerHeader(key) || e.identity.Has(key) }
+
+// isIssuerHeader reports whether a header, in any spelling, carries a claim of another issuer's token.
+func (e *Edge) isIssuerHeader(key []byte) bool {
 	for _, name := range e.cfg.Credentials.Issuers().Headers() {
 		if web.SameName(key, name.Text) {
 			return true
 		}
 	}
-	return e.identity.Has(key)
+	return false
 }
 
 // refuseForgedIdentity returns the 400 for a check with a client's copy of an identity header that the shipped proxy files would pass on to

@@ -141,13 +141,13 @@ func IsCustom(name string) bool {
 }
 
 // Has reports whether a request header is one of n, in any spelling.
-func (n *Names) Has(key []byte) bool {
-	for _, name := range n.All {
-		if web.SameName(key, name) {
-			return true
-		}
-	}
-	return false
+func (n *Names) Has(key []byte) bool { return spells(key, n.All) }
+
+// HasCustom is like Has for n.Custom.
+func (n *Names) HasCustom(key []byte) bool { return spells(key, n.Custom) }
+
+func spells(key []byte, names []string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return web.SameName(key, name) })
 }
 
 // Reserved reports whether a request header is, in any spelling, a credential of ours or claims what only this node or a proxy in front
