@@ -185,7 +185,7 @@ func handBack(b *batch.Batch, resets []*state.Reset, count int, now int64) (ende
 		if ended == count {
 			break
 		}
-		ends := r.Algorithm == 1 || r.Algorithm == 2 || r.Algorithm == 3 && b.Level() >= endingTokenResetsLevel
+		ends := r.Algorithm == 1 || r.Algorithm == 2 || (r.Algorithm == 3 && b.Level() >= endingTokenResetsLevel)
 		if r.Until != 0 || r.Owner != "" || r.At+counts(r) >= now || !ends {
 			continue
 		}
