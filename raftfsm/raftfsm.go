@@ -12,7 +12,7 @@
 //   - The cluster's own state, kept in memory: [FSM.Nodes], [FSM.Limiter], [FSM.Resets], [FSM.Settings], [FSM.Level],
 //     [FSM.GossipKeyring], [FSM.Subscribe].
 //   - Backups: [FSM.Moment], [Moment], [Replacement], [Contents], [Section].
-//   - Comparing replicas: [CheckpointID], [FSM.FollowCheckpoints], [Moment.Digest].
+//   - Comparing replicas: [CheckpointID], [FSM.FollowCheckpoints], [Moment.Digest], [FSM.Digest].
 //   - Snapshot files: [SnapshotHeader], [ReadSnapshotHeader], [CheckSnapshot], [InspectSnapshot].
 //   - Disk space: [FSM.Storage], [Storage], [FSM.Size], [FSM.CollectValueLog].
 //   - Errors: [ErrClosed], [ErrFailed], [ErrSnapshot], [ErrSchema], [ErrDamaged].

@@ -215,6 +215,24 @@ func eachRecord(txn *badger.Txn, fn func(key, value []byte) error) error {
 	return stored{txn}.Ascend(nil, nil, func(key, value []byte) (bool, error) { return true, fn(key, value) })
 }
 
+// Digest returns the SHA-256 over all records: equal on replicas that have applied the same entries. It reads everything.
+func (f *FSM) Digest() ([32]byte, error) {
+	var sum [32]byte
+	h, err := f.acquire()
+	if err != nil {
+		return sum, err
+	}
+	defer h.release()
+	txn := h.db.NewTransaction(false)
+	defer txn.Discard()
+	digest := sha256.New()
+	if err := writeSnapshot(txn, digest); err != nil {
+		return sum, fmt.Errorf("digest: %w", err)
+	}
+	copy(sum[:], digest.Sum(nil))
+	return sum, nil
+}
+
 // errEnd is how a snapshotReader says that the last record was read and all of it is right.
 var errEnd = errors.New("end of snapshot")
 

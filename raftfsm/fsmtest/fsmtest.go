@@ -9,7 +9,6 @@ package fsmtest
 
 import (
 	"bytes"
-	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -148,12 +147,7 @@ func (f *Fixture) Raises(want bool, fn func()) {
 // Digest returns the hash of the whole state.
 func Digest(t testing.TB, f *raftfsm.FSM) [32]byte {
 	t.Helper()
-	m, err := f.Moment()
-	if err != nil {
-		t.Fatalf("digest: %v", err)
-	}
-	defer m.Close()
-	sum, err := m.Digest(context.Background())
+	sum, err := f.Digest()
 	if err != nil {
 		t.Fatalf("digest: %v", err)
 	}
