@@ -42,7 +42,8 @@ func Load(path string, environ []string) (Config, error) {
 	if err := cfg.resolve(path); err != nil {
 		return Config{}, err
 	}
-	if problems = addUnrelated(problems, cfg.problems()); len(problems) > 0 {
+	problems = addUnrelated(problems, cfg.problems())
+	if len(problems) > 0 {
 		slices.SortStableFunc(problems, func(a, b tomlfile.Problem) int {
 			return cmp.Or(cmp.Compare(a.Line, b.Line), cmp.Compare(a.Column, b.Column), cmp.Compare(a.Source, b.Source))
 		})
