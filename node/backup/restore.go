@@ -290,11 +290,12 @@ func (sv *Service) Restore(ctx context.Context, by operator.Operator, options Re
 	if sv.cfg.Replica.LeaderID() != sv.cfg.Self {
 		// The leader merges the backup, and the file is on this node.
 		_, err := sv.cfg.Membership.TransferLeader(ctx, by, adminapi.TransferLeader{Node: sv.cfg.Self})
-		if errors.Is(err, state.ErrUnknown) { // that concerns only the leadership
-			return nil, consensus.Unchanged(errors.New("this node has not become the leader"))
-		}
 		if err != nil {
-			return nil, err
+			why := "this node has not become the leader"
+			if !errors.Is(err, state.ErrUnknown) { // an unknown outcome concerns only the leadership
+				why += ": " + peer.RootCause(err).Error()
+			}
+			return nil, consensus.Unchanged(errors.New(why))
 		}
 	}
 	// Nodes without a leader go on spending their allowances, so the time of the contents would make an old recount look valid.

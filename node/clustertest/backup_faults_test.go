@@ -215,6 +215,18 @@ func TestRestore_FailsIfTheMembersChange_Long(t *testing.T) {
 	r.wantRestored(false)
 }
 
+func TestRestore_AtANodeThatCannotLead_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	r := withBackup(startHooked(t, 3, state.Level), 1)
+	fourth := r.Add()
+	r.Members[fourth].Config.Membership.Voter = false
+	r.Start(fourth)
+	r.WaitReady()
+	wantWords(t, r.restore(r.Members[fourth]), web.NothingChanged, "has not become the leader", "does not vote")
+	r.wantRestored(false)
+}
+
 func TestRestore_TellsOtherNodesThatItRuns_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
