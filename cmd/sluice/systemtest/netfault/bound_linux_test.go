@@ -18,13 +18,17 @@ type bound struct {
 
 // verify judges the admissions of each bucket by the rule of sliding windows.
 func verify(answers []answer, b bound) (buckets, admitted int, problems []string) {
-	byBucket := map[*bucket][]accuracy.Sample{}
+	byBucket, forResets := map[*bucket][]accuracy.Sample{}, map[*bucket][]accuracy.Sample{}
 	for _, a := range answers {
 		if a.status == http.StatusOK {
 			admitted++
 			least, most := b.clocks.offsets(a)
-			a.sent, a.got = a.sent.Add(least), a.got.Add(most)
-			byBucket[a.bucket] = append(byBucket[a.bucket], accuracy.Sample{Outcome: accuracy.Admitted, Reset: a.end, Sent: a.sent.UnixMicro(), Received: a.got.UnixMicro()})
+			sent, got := a.sent.Add(least), a.got.Add(most)
+			sample := accuracy.Sample{Outcome: accuracy.Admitted, Reset: a.end, Sent: sent.UnixMicro(), Received: got.UnixMicro()}
+			byBucket[a.bucket] = append(byBucket[a.bucket], sample)
+			// A unit counts from the latest time that its node has seen, up to the end of the window's sixteenth. That excuses no admission.
+			sample.Received += min(b.clocks.setBack(a, got), a.bucket.window/16).Microseconds()
+			forResets[a.bucket] = append(forResets[a.bucket], sample)
 		}
 	}
 	for bucket, samples := range byBucket {
@@ -32,8 +36,10 @@ func verify(answers []answer, b bound) (buckets, admitted int, problems []string
 		if b.excess != nil {
 			rule.Limit += b.excess(bucket)
 		}
-		if j := accuracy.Check(rule, accuracy.Bounds{}, samples); j.Over() > 0 || j.Misnamed > 0 {
-			problems = append(problems, fmt.Sprintf("%s (%d in %v): %v too many, %d with an impossible reset", bucket.name, rule.Limit, bucket.window, j.Over(), j.Misnamed))
+		over := accuracy.Check(rule, accuracy.Bounds{}, samples).Over()
+		misnamed := accuracy.Check(rule, accuracy.Bounds{}, forResets[bucket]).Misnamed
+		if over > 0 || misnamed > 0 {
+			problems = append(problems, fmt.Sprintf("%s (%d in %v): %v too many, %d with an impossible reset", bucket.name, rule.Limit, bucket.window, over, misnamed))
 		}
 	}
 	return len(byBucket), admitted, problems
@@ -49,6 +55,9 @@ func TestVerify(t *testing.T) {
 		}
 		return out
 	}
+	setBack := func(by time.Duration) bound {
+		return bound{clocks: clocks{[]clockStep{{offset: -by, begun: time.Unix(105, 0), done: time.Unix(105, 0)}}}}
+	}
 	for _, c := range []struct {
 		name    string
 		answers []answer
@@ -63,6 +72,10 @@ func TestVerify(t *testing.T) {
 		{name: "an excess allowed", answers: at(100, 110, 14), bound: bound{excess: func(*bucket) int64 { return 4 }}},
 		{name: "an excess too large", answers: at(100, 110, 15), bound: bound{excess: func(*bucket) int64 { return 4 }}, wrong: true},
 		{name: "no such window", answers: at(100, 111, 1), wrong: true},
+		{name: "a clock set back", answers: at(105.1, 115, 1), bound: setBack(1500 * time.Millisecond)},
+		{name: "a clock that has caught up", answers: at(107.4, 117, 1), bound: setBack(1500 * time.Millisecond), wrong: true},
+		{name: "later than a sixteenth", answers: at(105.1, 115, 1), bound: setBack(4 * time.Second), wrong: true},
+		{name: "too early by a clock set back", answers: append(at(94, 104, 10), at(105.1, 114, 1)...), bound: setBack(1500 * time.Millisecond), wrong: true},
 	} {
 		if _, _, problems := verify(c.answers, c.bound); (len(problems) > 0) != c.wrong {
 			t.Errorf("%s: got %q, want problems: %v", c.name, problems, c.wrong)

@@ -124,6 +124,18 @@ func (k *clocks) offsets(a answer) (least, most time.Duration) {
 	return least, most
 }
 
+// setBack returns how far the node's clock had been beyond the time shown, before a step that preceded the answer.
+func (k *clocks) setBack(a answer, shown time.Time) (lead time.Duration) {
+	var before time.Duration
+	for _, s := range k.steps {
+		if s.node == a.node && !s.begun.After(a.got) {
+			lead = max(lead, s.done.Add(before).Sub(shown))
+			before = s.offset
+		}
+	}
+	return lead
+}
+
 // move steps a node's clock. The file is mapped by the node, so it is written in place.
 func (k *clocks) move(t *testing.T, c *cluster, node int, offset time.Duration) {
 	t.Helper()
