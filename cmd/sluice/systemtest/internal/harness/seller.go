@@ -100,6 +100,8 @@ type Meter struct {
 	Turn   int
 	Passed int // in units
 	Failed int // requests that got a 503
+
+	Client *http.Client // nil means PlainClient
 }
 
 func (m *Meter) String() string { return fmt.Sprintf("%d/%s by %s", m.Limit, m.Window, m.By) }
@@ -121,7 +123,7 @@ func (s *Seller) NewCustomer(node int) (c Customer) {
 func (s *Seller) Ask(m *Meter, cost int, nodes []int) (Response, error) {
 	m.Turn++
 	res, err := Send(s.URLs[nodes[m.Turn%len(nodes)]-1], Request{
-		Path: fmt.Sprintf("/api/v1/auth/verify?cost=%d", cost), Key: m.Keys[m.Turn%len(m.Keys)].Secret,
+		Path: fmt.Sprintf("/api/v1/auth/verify?cost=%d", cost), Key: m.Keys[m.Turn%len(m.Keys)].Secret, Client: m.Client,
 		Header: map[string]string{"X-Forwarded-Method": "GET", "X-Forwarded-Uri": "/" + m.Name},
 	})
 	switch {
