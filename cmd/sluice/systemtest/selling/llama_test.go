@@ -353,8 +353,15 @@ func (s *llamaTrial) closeWithoutAnswer() {
 
 // abortStreams cancels in all formats, also in those that then lose their input.
 func (s *llamaTrial) abortStreams() {
-	const timeout = `timeout = "10m"` // of each route that streams
-	s.applySettings(strings.ReplaceAll(priceExample(s.T, oneBalance, s.url), timeout, timeout+"\ncancel_on_disconnect = true"))
+	settings := priceExample(s.T, oneBalance, s.url)
+	for _, route := range llamaFormats {
+		name := fmt.Sprintf("name = %q", route)
+		if !strings.Contains(settings, name) {
+			s.T.Fatalf("the example has no route %s", route)
+		}
+		settings = strings.Replace(settings, name, "cancel_on_disconnect = true\n"+name, 1)
+	}
+	s.applySettings(settings)
 	results := s.play("abort", append(s.newCalls(true, endless), s.newCall("chat", true, endless), s.newCall("chat", false, 5))...)
 	leavers, next := results[:4], results[4]
 	took := time.Duration(next.Milliseconds) * time.Millisecond
