@@ -122,13 +122,16 @@ func (f *fields) read(r *bufio.Reader) error {
 			continue
 		}
 		name, value, found := bytes.Cut(line, []byte{':'})
-		// A proxy must remove spaces before the colon (RFC 9112, section 5.1). They stay an error in the headers that frame
-		// the body, because a server between here and the application may have overlooked those.
-		if bare := bytes.TrimRight(name, " \t"); !web.EqualFold(bare, "content-length") && !web.EqualFold(bare, "transfer-encoding") {
-			name = bare
-		}
-		if !found || !header.Canonicalize(name) {
+		if !found {
 			return errHeaderLine
+		}
+		if !header.Canonicalize(name) {
+			// A proxy must remove spaces before the colon (RFC 9112, section 5.1). They stay an error in the headers that frame
+			// the body, because a server between here and the application may have overlooked those.
+			name = bytes.TrimRight(name, " \t")
+			if !header.Canonicalize(name) || string(name) == "Content-Length" || string(name) == "Transfer-Encoding" {
+				return errHeaderLine
+			}
 		}
 		f.add(name, web.TrimSpace(value))
 	}
