@@ -171,10 +171,9 @@ type packed string
 
 func (p *packed) number() int64 {
 	var n uint64
-	for shift := 0; ; shift += 7 {
-		b := (*p)[0]
-		*p = (*p)[1:]
-		if n |= uint64(b&0x7f) << shift; b < 0x80 {
+	for i, rest := 0, *p; ; i++ {
+		if n |= uint64(rest[i]&0x7f) << (7 * uint(i) % 64); rest[i] < 0x80 {
+			*p = rest[i+1:]
 			return int64(n)
 		}
 	}
