@@ -107,10 +107,16 @@ func (c *hookedCluster) loseLeader(command uint16, stored bool, call func(leader
 	for i := range reached {
 		reached[i] = make(chan struct{}, 1)
 	}
+	// A follower that stored a later entry would confirm the command's entry too, and the leader would commit both.
+	refusing := make([]atomic.Bool, len(c.Members))
 	c.setHook(func(member int, entries []*raft.Log, store func() error) error {
+		if refusing[member].Load() {
+			return logstore.ErrNoSpace
+		}
 		if member == leader || !hasCommand(entries, command) {
 			return store()
 		}
+		refusing[member].Store(true)
 		if stored {
 			if err := store(); err != nil {
 				return err
