@@ -172,7 +172,8 @@ type packed string
 func (p *packed) number() int64 {
 	var n uint64
 	for i, rest := 0, *p; ; i++ {
-		if n |= uint64(rest[i]&0x7f) << (7 * uint(i) % 64); rest[i] < 0x80 {
+		n |= uint64(rest[i]&0x7f) << (7 * uint(i) % 64)
+		if rest[i] < 0x80 {
 			*p = rest[i+1:]
 			return int64(n)
 		}
