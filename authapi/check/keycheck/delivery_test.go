@@ -2,9 +2,12 @@ package keycheck_test
 
 import (
 	"fmt"
+	"io"
 	"net"
+	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"sluice/authapi"
@@ -51,4 +54,41 @@ func TestKeyVerify_TheLastCreditOfABatch(t *testing.T) {
 	if s := e.Statement(name); s.Spent != 3 || s.Held != 0 {
 		t.Errorf("%d are spent and %d held, want 3 and 0", s.Spent, s.Held)
 	}
+}
+
+// The caller repeats a batch whose response has broken off, so none of its checks may be billed.
+func TestKeyVerify_HalfAResponseIsFree(t *testing.T) {
+	apitest.InBubble(t, func(t *testing.T) {
+		e := apitest.StartAccounts(t, func(c *authapi.Config) {
+			apitest.UseLog(t, c)
+			c.Limit.Policies = []policy.Policy{apitest.Balance("credits", policy.ByOwner)}
+		})
+		p := e.Register()
+		service := apitest.SecretOf(e.KeyWith(p.Token, p.Org, nil))
+		// With the metadata, the response is larger than the connection's buffer.
+		key := e.KeyWith(p.Token, p.Org, object{"owner": "acme", "metadata": object{"note": strings.Repeat("x", 400)}})
+		batch := object{"checks": slices.Repeat([]object{{"credential": apitest.SecretOf(key)}}, 100)}
+		name := quota.BalanceName{Organization: p.Org, Policy: "credits", By: quota.ByOwner, Subject: "acme"}
+		e.Grant(name, 1000)
+
+		conn, err := apitest.Dial(e.Addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn.SetDeadline(time.Now().Add(apitest.Timeout))
+		body := apitest.Encode(batch)
+		fmt.Fprintf(conn, "POST /api/v1/keys/verify-many HTTP/1.1\r\nHost: sluice\r\nX-API-Key: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", service, len(body), body)
+		beginning := make([]byte, 4096)
+		if _, err := io.ReadFull(conn, beginning); err != nil || !strings.Contains(string(beginning), `"valid":true`) {
+			t.Fatalf("got %s, %v", beginning, err)
+		}
+		conn.Close()
+		synctest.Wait()
+
+		e.Send("POST", "/api/v1/keys/verify-many", service, batch)
+		synctest.Wait()
+		if s := e.Statement(name); s.Spent != 100 || s.Held != 0 {
+			t.Errorf("%d are spent and %d held, want 100 and 0", s.Spent, s.Held)
+		}
+	})
 }

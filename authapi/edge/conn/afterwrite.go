@@ -8,16 +8,17 @@ type WriteWatcher interface {
 	Written(w Write)
 }
 
-// Write is the result of a write to a socket.
+// Write is the result of writing a response to a socket.
 type Write struct {
-	OK   bool // false if the write has failed, or if the connection was closed without one
+	OK   bool // false if a write has failed, or if the connection was closed without one
 	conn *conn
 }
 
 // HungUp is as the function of that name.
 func (w Write) HungUp() bool { return socketHungUp(w.conn) }
 
-// AfterWrite tells w of the next write to raw, once. It reports false, and never tells w, if raw is a Stream or of another listener.
+// AfterWrite tells w, once, whether the next response has been written to raw. It reports false, and never tells w, if raw is a Stream
+// or of another listener. The server needs [Tracker.NoteState].
 func AfterWrite(raw net.Conn, w WriteWatcher) bool {
 	own := acceptedOf(raw)
 	if own == nil {
@@ -26,10 +27,32 @@ func AfterWrite(raw net.Conn, w WriteWatcher) bool {
 	own.cork.mu.Lock()
 	defer own.cork.mu.Unlock()
 	own.watchers = append(own.watchers, w)
+	own.written = false
 	if own.writesEnded {
 		own.tellWatchers(false)
 	}
 	return true
+}
+
+// noteWrite is called with c.cork.mu held. A success decides nothing yet: a response takes several writes if it is larger than the
+// server's buffer, or than a record of TLS.
+func (c *conn) noteWrite(ok bool) {
+	c.written = ok
+	if !ok {
+		c.tellWatchers(false)
+	}
+}
+
+// endResponse is called when the server is done with a request. If it has written nothing, it keeps the response for that of a
+// pipelined request.
+func (c *conn) endResponse() {
+	if !c.cork.mu.TryLock() {
+		return // a write is running, and Close must end it rather than wait for it
+	}
+	defer c.cork.mu.Unlock()
+	if c.written {
+		c.tellWatchers(true)
+	}
 }
 
 // tellWatchers is called with c.cork.mu held.

@@ -115,8 +115,9 @@ type conn struct {
 	// client is the address that the PROXY header names; nil for the peer's.
 	client atomic.Pointer[net.TCPAddr]
 
-	// cork.mu guards the next two fields; see AfterWrite.
+	// cork.mu guards the next three fields; see AfterWrite.
 	watchers    []WriteWatcher
+	written     bool // a write has succeeded since the last watcher came
 	writesEnded bool
 
 	cork             cork
@@ -205,7 +206,7 @@ func (c *conn) write(p []byte) (int, error) {
 			c.writing.progressed()
 		}
 	}
-	c.tellWatchers(err == nil)
+	c.noteWrite(err == nil)
 	return n, err
 }
 
@@ -309,6 +310,7 @@ func (c *conn) Close() error {
 	if s := c.shared.Load(); s != nil {
 		s.out.await()
 	}
+	c.endResponse()
 	c.ending.close(c.Conn) // the connection still counts, so one address cannot fill all slots with refused uploads
 	ad.mu.Lock()
 	if a := c.counted; a.IsValid() {

@@ -22,7 +22,7 @@ type Tracker struct {
 	servedAt  time.Time  // the last Review at which the node was not Failing
 }
 
-// NoteState must be the ConnState of each server. [Linger] and [Unused] need it too.
+// NoteState must be the ConnState of each server. [Linger], [Unused] and [AfterWrite] need it too.
 func (t *Tracker) NoteState(raw net.Conn, state fasthttp.ConnState) {
 	e := endingOf(raw)
 	if e == nil {
@@ -42,6 +42,9 @@ func (t *Tracker) NoteState(raw net.Conn, state fasthttp.ConnState) {
 		}
 		e.active.Store(true)
 	case fasthttp.StateIdle:
+		if own := acceptedOf(raw); own != nil {
+			own.endResponse()
+		}
 		e.linger.Store(0) // the body was read to its end
 		e.active.Store(false)
 		t.endIfIdle(raw, e)
