@@ -92,3 +92,35 @@ func TestKeyVerify_HalfAResponseIsFree(t *testing.T) {
 		}
 	})
 }
+
+// After the response, the server waits for the rest of a body that the check has not read. The billing must not wait too.
+func TestForwardAuth_IsBilledBeforeItsBodyEnds(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, func(c *authapi.Config) {
+		apitest.UseLog(t, c)
+		apitest.TrustLoopback(c)
+		c.Limit.Policies = []policy.Policy{apitest.Balance("credits", policy.ByOwner)}
+	})
+	p := e.Register()
+	key := apitest.SecretOf(e.KeyWith(p.Token, p.Org, object{"owner": "acme"}))
+	name := quota.BalanceName{Organization: p.Org, Policy: "credits", By: quota.ByOwner, Subject: "acme"}
+	e.Grant(name, 3)
+
+	conn, err := net.DialTimeout("tcp", e.Addr, apitest.Timeout)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	conn.SetDeadline(time.Now().Add(apitest.Timeout))
+	fmt.Fprintf(conn, "POST %s HTTP/1.1\r\nHost: sluice\r\nX-API-Key: %s\r\nTransfer-Encoding: chunked\r\n\r\n", apitest.CredentialCheck, key)
+	response := make([]byte, 4096)
+	if n, err := conn.Read(response); !strings.HasPrefix(string(response[:n]), "HTTP/1.1 20") {
+		t.Fatalf("got %s, %v", response[:n], err)
+	}
+	<-time.After(300 * time.Millisecond) // long enough for the node to look whether the caller has left
+	conn.(*net.TCPConn).CloseWrite()
+	io.Copy(io.Discard, conn)
+	if s := e.Statement(name); s.Spent != 1 {
+		t.Errorf("%d are spent, want 1", s.Spent)
+	}
+}

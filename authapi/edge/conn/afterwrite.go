@@ -43,8 +43,8 @@ func (c *conn) noteWrite(ok bool) {
 	}
 }
 
-// endResponse is called when the server is done with a request. If it has written nothing, it keeps the response for that of a
-// pipelined request.
+// endResponse is called when the server has stopped writing: it reads, is idle, or closes. If it has written nothing, it keeps the
+// response for that of a pipelined request.
 func (c *conn) endResponse() {
 	if !c.cork.mu.TryLock() {
 		return // a write is running, and Close must end it rather than wait for it

@@ -212,6 +212,7 @@ func (c *conn) write(p []byte) (int, error) {
 
 // read reads what the peer sent.
 func (c *conn) read(p []byte) (int, error) {
+	c.endResponse() // after a response, the server may wait for the rest of an unread body
 	if c.unasked.Load() != bodyAsked {
 		c.unasked.Store(bodyLeft)
 		return 0, fasthttp.ErrBodyTooLarge
