@@ -16,6 +16,7 @@ func TestTrials_FindFlaws_Long(t *testing.T) {
 	var all sync.WaitGroup // the cases mostly wait, so all run at once
 	for _, c := range []struct{ trial, flaw, fails string }{
 		{"spend", "", ""},
+		{"spend", "dies before its first billing", ""},
 		{"spend", "overspends", "units admitted"},
 		{"spend", "forgets a charge", "units admitted; spent"},
 		{"spend", "charges twice", "units admitted; spent"},

@@ -27,6 +27,7 @@ type fake struct {
 	grantedAt time.Time
 	settled   map[string]bool
 	down      map[string]bool // by target
+	billed    map[string]bool // whether a connection's last check was, by the client's address
 	slots     int             // in use
 
 	cpu, waits, items int
@@ -34,7 +35,7 @@ type fake struct {
 
 // startFake returns a small session at three nodes of a fake.
 func startFake(t *testing.T, trial, flaw string) *session {
-	f := &fake{flaw: flaw, st: statement{Complete: true}, settled: map[string]bool{}, down: map[string]bool{}}
+	f := &fake{flaw: flaw, st: statement{Complete: true}, settled: map[string]bool{}, down: map[string]bool{}, billed: map[string]bool{}}
 	o := &Trials{
 		Names: []string{trial}, Token: "token", Organization: "org", Upstream: "127.0.0.1:0", Fault: f.fault,
 		Duration: 300 * time.Millisecond, Connections: 3, Timeout: time.Minute, Progress: func(string) {},
@@ -85,7 +86,11 @@ func (f *fake) metrics(context.Context, string) ([]byte, error) {
 func (f *fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f.mu.Lock()
 	status, body := f.decide(r)
+	died := r.URL.Path == "/livez" && !f.billed[r.RemoteAddr]
 	f.mu.Unlock()
+	if died {
+		panic(http.ErrAbortHandler)
+	}
 	if status != 0 {
 		w.WriteHeader(status)
 		json.NewEncoder(w).Encode(body)
@@ -141,6 +146,10 @@ func (f *fake) spend(r *http.Request, streamed bool) (status int, answer any) {
 	if f.cpu += 11; late || need > f.left()+f.by("overspends", 1)-f.by("strands a unit", 1) {
 		return http.StatusPaymentRequired, object{"code": "insufficient_balance"}
 	}
-	f.st.Spent += max(cost, 1, f.by("charges the hold", need))
+	bills := f.flaw != "dies before its first billing" || len(f.billed) > 0
+	f.billed[r.RemoteAddr] = bills
+	if bills {
+		f.st.Spent += max(cost, 1, f.by("charges the hold", need))
+	}
 	return status, nil
 }

@@ -117,6 +117,16 @@ func (s *session) verify(ctx context.Context, target string, cost int64) answer 
 	return s.send(ctx, http.MethodPost, fmt.Sprint(target, apiclient.VerifyPath, "?cost=", cost), s.customer, nil)
 }
 
+// confirm returns the answer to a check if the node has certainly billed it, and otherwise an unknown outcome. A node bills a check after
+// its response, and before it reads on from that connection. A kill in between leaves the check unbilled
+// (docs/reference/guarantees.md#retries). The session must have no other connection to the node.
+func (s *session) confirm(ctx context.Context, target string, check answer) answer {
+	if next := s.send(ctx, http.MethodGet, target+"/livez", "", nil); next.err != nil {
+		return answer{outcome: unknown, err: next.err}
+	}
+	return check
+}
+
 // stream spends from the balance with a short stream through the gateway.
 func (s *session) stream(ctx context.Context, target string, cost int64) answer {
 	return s.send(ctx, http.MethodPost, streamURL(target, creditsPath, 2, cost), s.customer, nil)

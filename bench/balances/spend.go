@@ -23,7 +23,7 @@ type spending struct {
 
 	faultsOver atomic.Pointer[time.Time]
 	served     []atomic.Int64 // requests, by node
-	// These are units. unknown is the most that the requests without an answer can have cost.
+	// These are units. unknown is the most that the requests with that outcome can have cost.
 	admitted, unknown atomic.Int64
 }
 
@@ -113,9 +113,11 @@ func (p *spending) causeFaults(ctx, clients context.Context) error {
 // client sends requests to one node until the balance is empty. While faults are to come, it spends slowly: about 1 % of what is
 // left goes in a second.
 func (p *spending) client(ctx context.Context, i int) error {
-	node, send := i%len(p.Targets), p.verify
+	own := &session{Trials: p.Trials, transport: newTransport(&p.Trials, 1), customer: p.customer} // see confirm
+	defer own.transport.CloseIdleConnections()
+	node, send := i%len(p.Targets), own.verify
 	if p.streamed {
-		send = p.stream
+		send = own.stream
 	}
 	for most := int64(streamHold); most > 0 && p.admitted.Load() <= p.amount && ctx.Err() == nil; {
 		cost, over := most-rand.Int64N(most/2+1), p.faultsOver.Load()
@@ -125,6 +127,9 @@ func (p *spending) client(ctx context.Context, i int) error {
 			node = i % (len(p.Targets) - 1)
 		}
 		a := send(ctx, p.Targets[node], cost)
+		if a.outcome == admitted && over == nil && !p.streamed {
+			a = own.confirm(ctx, p.Targets[node], a)
+		}
 		switch p.record(a, cost); {
 		case a.outcome == admitted:
 			p.served[node].Add(1)
