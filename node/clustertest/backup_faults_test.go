@@ -102,8 +102,6 @@ func wantWords(t *testing.T, words string, want ...string) {
 func TestRestore_LosesItsLeader_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	var cases sync.WaitGroup // they mostly wait, so all run at once
-	defer cases.Wait()
 	for name, test := range map[string]struct {
 		command           uint16
 		stored, recovered bool
@@ -117,23 +115,22 @@ func TestRestore_LosesItsLeader_Long(t *testing.T) {
 		"a recovery that finds a part":   {state.TypeStatePart, true, true, web.NothingChanged, false},
 		"a recovery that finds a switch": {state.TypeSwitchState, true, true, web.OutcomeUnknown, true},
 	} {
-		cases.Go(func() {
-			t.Run(name, func(t *testing.T) {
-				r := withBackup(startHooked(t, 3, state.Level), 600)
-				leader, words := r.loseLeader(test.command, test.stored, r.restore)
-				wantWords(t, words, test.words)
-				if survivor := (leader + 1) % 3; test.recovered {
-					if _, err := recovery.Recover(t.Context(), r.Members[survivor].Config, recovery.Options{Apply: true, Logger: slog.New(slog.DiscardHandler)}); err != nil {
-						t.Fatal(err)
-					}
-					r.Start(survivor)
-				} else {
-					r.startLast(leader)
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := withBackup(startHooked(t, 3, state.Level), 600)
+			leader, words := r.loseLeader(test.command, test.stored, r.restore)
+			wantWords(t, words, test.words)
+			if survivor := (leader + 1) % 3; test.recovered {
+				if _, err := recovery.Recover(t.Context(), r.Members[survivor].Config, recovery.Options{Apply: true, Logger: slog.New(slog.DiscardHandler)}); err != nil {
+					t.Fatal(err)
 				}
-				r.WaitReady()
-				r.wantRestored(test.restored)
-				r.waitPartsFreed()
-			})
+				r.Start(survivor)
+			} else {
+				r.startLast(leader)
+			}
+			r.WaitReady()
+			r.wantRestored(test.restored)
+			r.waitPartsFreed()
 		})
 	}
 }

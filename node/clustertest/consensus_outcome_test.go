@@ -221,27 +221,24 @@ func TestOutcome_NoWriteIsDenied_Long(t *testing.T) {
 		"public":   {state.TypeCreateKey, "POST", "/api/v1/api-keys", newKey, "/audit?event=api_key.created", "api_key.created"},
 	}
 	writes["public, serve"] = writes["public"]
-	var cases sync.WaitGroup // they mostly wait, so all run at once
-	defer cases.Wait()
 	for name, w := range writes {
 		for _, stored := range []bool{false, true} {
-			cases.Go(func() {
-				t.Run(fmt.Sprintf("%s, committed %t", name, stored), func(t *testing.T) {
-					c := startHooked(t, 3, state.Level, func(cfg *config.Config) {
-						if strings.HasSuffix(name, "serve") {
-							cfg.OnFailure = "serve"
-						}
-					})
-					anna := nodetest.SignUp(t, c.Members[0], "anna")
-					leader, words := c.loseLeader(w.command, stored, func(m *nodetest.Member) string { return w.call(m, anna) })
-					if !strings.HasPrefix(words, "503") || !strings.Contains(words, web.OutcomeUnknown) || strings.Contains(words, web.NothingChanged) {
-						t.Errorf("got %s, want an unknown outcome", words)
-					}
-					c.startLast(leader)
-					if got := shows(t, c.Members[leader], w.read, w.trace); got != stored {
-						t.Errorf("the write has taken effect: %t, want %t", got, stored)
+			t.Run(fmt.Sprintf("%s, committed %t", name, stored), func(t *testing.T) {
+				t.Parallel()
+				c := startHooked(t, 3, state.Level, func(cfg *config.Config) {
+					if strings.HasSuffix(name, "serve") {
+						cfg.OnFailure = "serve"
 					}
 				})
+				anna := nodetest.SignUp(t, c.Members[0], "anna")
+				leader, words := c.loseLeader(w.command, stored, func(m *nodetest.Member) string { return w.call(m, anna) })
+				if !strings.HasPrefix(words, "503") || !strings.Contains(words, web.OutcomeUnknown) || strings.Contains(words, web.NothingChanged) {
+					t.Errorf("got %s, want an unknown outcome", words)
+				}
+				c.startLast(leader)
+				if got := shows(t, c.Members[leader], w.read, w.trace); got != stored {
+					t.Errorf("the write has taken effect: %t, want %t", got, stored)
+				}
 			})
 		}
 	}
