@@ -8,7 +8,6 @@ import (
 	"io"
 	"log"
 	"math"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -22,6 +21,7 @@ import (
 	"sluice/bench/option"
 	"sluice/bench/wire"
 	"sluice/limiter/base/longtest"
+	"sluice/node/base/porttest"
 )
 
 // freezing answers at once, but for a time in which it answers nothing.
@@ -166,13 +166,8 @@ func TestLoad_SplitsNodesAndKinds(t *testing.T) {
 
 func TestLoad_UnreachableTarget(t *testing.T) {
 	t.Parallel()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	gone := "http://" + l.Addr().String()
-	l.Close()
-	_, err = Load{Targets: []string{gone}, Scenario: "verify-key"}.Run(t.Context())
+	gone := "http://" + porttest.Closed(t)
+	_, err := Load{Targets: []string{gone}, Scenario: "verify-key"}.Run(t.Context())
 	if err == nil || !strings.Contains(err.Error(), "target "+gone+" cannot be reached") {
 		t.Errorf("got %v", err)
 	}

@@ -2,7 +2,6 @@ package systemtest
 
 import (
 	"encoding/json"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +12,7 @@ import (
 	"sluice/bench/report"
 	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/base/longtest"
+	"sluice/node/base/porttest"
 )
 
 // runBench runs `sluice bench run` as a user would.
@@ -140,12 +140,7 @@ func TestBenchRun_EveryScenario_Long(t *testing.T) {
 // TestBenchRun_TellsAFailingTarget has one node that is not there from the start.
 func TestBenchRun_TellsAFailingTarget(t *testing.T) {
 	t.Parallel()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	gone := "http://" + l.Addr().String()
-	l.Close()
+	gone := "http://" + porttest.Closed(t)
 	c := harness.SharedCluster(t)
 	stdout, stderr, err := runBench(t, "--target", c.URLs[0]+","+gone, "--duration", "1s")
 	if err == nil || !strings.Contains(stderr, "target "+gone+" cannot be reached") || strings.Contains(stderr, c.URLs[0]+" cannot") || len(stdout) > 0 {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"sluice/node/base/porttest"
 	"sluice/node/base/wait"
 	"sluice/node/secret"
 	"sluice/raftfsm/state"
@@ -398,12 +399,7 @@ func forwardOne(ctx context.Context, c *Client, leader string, envelope []byte) 
 
 func TestRPC_NobodyThere(t *testing.T) {
 	t.Parallel()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	address := ln.Addr().String()
-	ln.Close()
+	address := porttest.Closed(t)
 	client := credentials(t, "secret", "blue", time.Now)
 	rpc := &Client{http: newRPCClient(dialerOf(t, client, address)), clusterID: func() string { return "" }}
 	t.Cleanup(rpc.close)

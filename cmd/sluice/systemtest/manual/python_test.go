@@ -1,11 +1,11 @@
 package manual
 
 import (
-	"net/http/httptest"
 	"testing"
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/base/longtest"
+	"sluice/node/base/porttest"
 )
 
 // TestManual_PythonExamples_Long runs the program of docs/protect/from-code.md with the keys and the route that the page creates.
@@ -24,8 +24,6 @@ func TestManual_PythonExamples_Long(t *testing.T) {
 	expect(verify, "", "admitted: hooli")
 	expect(verify, "CALLER_KEY=$SERVICE_KEY", "refused: insufficient_scope")
 	expect(verify, "CALLER_KEY=guessed", "refused: invalid_credential")
-	closed := httptest.NewServer(nil)
-	closed.Close()
-	expect(verify, "NODE="+closed.URL, "refused: cluster_unavailable")
+	expect(verify, "NODE=http://"+porttest.Closed(t), "refused: cluster_unavailable")
 	harness.StartReadersNode(t).Follow(t, commands)
 }

@@ -17,6 +17,7 @@ import (
 
 	"sluice/cmd/sluice/systemtest/internal/harness"
 	"sluice/limiter/base/longtest"
+	"sluice/node/base/porttest"
 )
 
 // These tests send requests to sites while the node admits, refuses, hangs or is stopped. They compare what reaches the application
@@ -339,7 +340,7 @@ func watchNode(t *testing.T, node string) *watchedNode {
 		}
 		return nil
 	}
-	n.server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if n.hanging.Load() {
 			<-stopped
 			panic(http.ErrAbortHandler)
@@ -347,7 +348,9 @@ func watchNode(t *testing.T, node string) *watchedNode {
 		if r.URL.Path != "/readyz" {
 			relay.ServeHTTP(w, r)
 		}
-	}))
+	})
+	n.server = &httptest.Server{Listener: porttest.Listen(t), Config: &http.Server{Handler: handler}}
+	n.server.Start()
 	n.stop = sync.OnceFunc(func() {
 		close(stopped)
 		n.server.Close()

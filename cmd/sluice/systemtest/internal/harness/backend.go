@@ -10,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"sluice/node/base/porttest"
 )
 
 // Backend is an upstream that can be killed and started again at the same address. What it is asked as a WebSocket handshake it
@@ -25,7 +27,7 @@ type Backend struct {
 
 func StartBackend(t *testing.T) *Backend {
 	t.Helper()
-	b := &Backend{Address: "127.0.0.1:0"}
+	b := &Backend{Address: porttest.Closed(t)}
 	if err := b.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -40,7 +42,7 @@ func (b *Backend) Start() error {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.Address, b.ln, b.conns = ln.Addr().String(), ln, map[net.Conn]bool{}
+	b.ln, b.conns = ln, map[net.Conn]bool{}
 	go func() {
 		for {
 			conn, err := ln.Accept()
