@@ -60,7 +60,7 @@ var grantsNothing = map[string]stateParts{
 			record.Meta, record.SigningKey, record.Webhook, record.Secrets, record.Limiter, record.Node, record.Pledge, record.Settings,
 			record.Level, record.GossipKeyring, record.Gone, record.Horizon, record.Issuers, record.Certificate,
 		},
-		userFields: []string{"ID", "Username", "PersonalOrg"},
+		userFields: []string{"ID", "Username", "PersonalOrg", "Origin"},
 	},
 }
 

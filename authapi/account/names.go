@@ -30,6 +30,16 @@ func (s *Service) UserWithEmail(address string) (*state.User, error) {
 	return nil, nil
 }
 
+// HasProvenEmail reports whether a user's address is more than the user's own word. Otherwise a stranger may have registered the
+// account, and whoever names that address means another person.
+func (s *Service) HasProvenEmail(user *state.User) (bool, error) {
+	if user.Origin == state.UnclaimedCreated {
+		return true, nil
+	}
+	identities, err := s.cfg.State.IdentitiesOf(user.ID)
+	return err == nil && (user.OwnsEmail(identities) || user.UnclaimedAs(len(identities) > 0) != ""), err
+}
+
 // CheckLegacyEmail refuses a normalized address if an account from an earlier version has it in another Unicode form. The state
 // machine would not see that the two are the same.
 func (s *Service) CheckLegacyEmail(normal string) error {

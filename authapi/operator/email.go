@@ -38,6 +38,9 @@ func (s *Service) SetEmail(ctx context.Context, by Operator, name, address strin
 func (s *Service) SetVerifiedEmail(ctx context.Context, by Operator, name, address string) (User, error) {
 	r := repair{Service: s, by: by}
 	user, email, err := r.userAndAddress(name, address)
+	if err == nil {
+		err = r.checkAddress(user, name)
+	}
 	if err != nil {
 		return User{}, err
 	}

@@ -54,8 +54,7 @@ func (r repair) checkAddress(user *state.User, name string) error {
 	if !strings.Contains(name, "@") {
 		return nil
 	}
-	identities, err := r.cfg.State.IdentitiesOf(user.ID)
-	if err != nil || user.OwnsEmail(identities) || user.UnclaimedAs(len(identities) > 0) != "" {
+	if proven, err := r.cfg.Accounts.HasProvenEmail(user); proven || err != nil {
 		return err
 	}
 	return web.Conflict("anyone may have registered this address, because it is not verified; if the account " + user.Username +

@@ -40,7 +40,7 @@ func registerTaking(b *batch.Batch, c state.RegisterUser, holder *state.User) st
 		loseEmail(b, holder)
 	}
 	takeEmail(b, user.Email, c.Take)
-	addUser(b, &user, org)
+	addUser(b, user, org, user.Unclaimed)
 	if c.Session.ID != "" {
 		PutSession(b, c.Session)
 	}
@@ -49,12 +49,15 @@ func registerTaking(b *batch.Batch, c state.RegisterUser, holder *state.User) st
 	return state.Result{ExpiresAt: c.Session.ExpiresAt}
 }
 
-// addUser stores a new user with the personal organization.
-func addUser(b *batch.Batch, user *state.User, org state.Organization) {
-	PutUser(b, user)
+// addUser stores a new user with the personal organization. origin is for User.Origin.
+func addUser(b *batch.Batch, user state.User, org state.Organization, origin string) {
+	if b.Level() >= state.Level16 {
+		user.Origin = origin
+	}
+	PutUser(b, &user)
 	addOrg(b, org, user.ID)
 	if user.EmailVerified {
-		markVerified(b, user)
+		markVerified(b, &user)
 	}
 }
 

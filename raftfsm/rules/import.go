@@ -60,7 +60,7 @@ func importUser(b *batch.Batch, row *state.ImportRow) byte {
 	owned := *org
 	owned.CreatedBy = user.ID
 	takeEmail(b, user.Email, row.Take)
-	addUser(b, user, owned)
+	addUser(b, *user, owned, state.UnclaimedImported)
 	return state.RowDone
 }
 

@@ -45,6 +45,10 @@ type User struct {
 
 	// KeepSellerKeys is true if the user is disabled, but the user's keys in sellers keep working. A deletion keeps it.
 	KeepSellerKeys bool `cbor:"120,keyasint,omitempty" level:"12"`
+
+	// Origin is UnclaimedCreated or UnclaimedImported if an operator or an import has made the account. Unlike Unclaimed, it outlasts
+	// the first use. It is "" if the user has registered, or if the account is older than level 16.
+	Origin string `cbor:"160,keyasint,omitempty" level:"16"`
 }
 
 // Identity ties an account to a subject of an OAuth provider. Unique by (Provider, Subject).

@@ -211,6 +211,8 @@ func (u *User) read(r *flatReader, field uint64) {
 		u.EmailVersion = r.int()
 	case 120:
 		u.KeepSellerKeys = r.bool()
+	case 160:
+		u.Origin = r.string()
 	default:
 		r.failed = true
 	}

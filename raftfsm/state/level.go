@@ -165,6 +165,7 @@ const (
 	//   - A hold that has expired without a cost can still be settled.
 	//   - A negative grant can name the grant that it refunds.
 	//   - The level can rise to the floor without a silent member.
+	//   - An account remembers that an operator or an import has made it.
 	Level16 = 16
 )
 

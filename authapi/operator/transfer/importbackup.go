@@ -67,6 +67,9 @@ func (m *Importer) prepareUsers(lines []importedRow, report *ImportReport) (read
 				"put the backup's key.secret into secrets.previous_key_file, and import again")
 		default:
 			m.Passwords.Learn(user.PasswordHash)
+			if m.State.Level() < state.Level16 { // the backup may have a higher level than the cluster
+				user.Origin = ""
+			}
 			if err := m.takeBackEmail(&line); err != nil {
 				return nil, err
 			}

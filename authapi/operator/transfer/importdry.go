@@ -87,7 +87,9 @@ func (d *dryImport) flush(ctx context.Context) error {
 			}
 		}
 		for i := range users {
-			d.claims.noteResult(&users[i], codes[i])
+			if err := d.claims.noteResult(&users[i], codes[i]); err != nil {
+				return err
+			}
 			switch code, again, err := d.settleUser(&users[i], codes[i], d.coming); {
 			case err != nil:
 				return err
@@ -169,9 +171,12 @@ func (d *dryImport) addKey(line *importedRow) (byte, error) {
 	if refused, err := d.owners.withholds(key); refused || err != nil {
 		return rowRefusedOwner, err
 	}
-	org, err := d.organizationOf(line)
+	org, refusal, err := d.organizationOf(line)
+	if refusal != 0 {
+		return refusal, err
+	}
 	if err == nil && org == "" && namesOwner(*line) {
-		if refusal, err := d.claims.refusal(line.row.Owner); err != nil || refusal != 0 {
+		if refusal, err := d.claims.refusal(line.row); err != nil || refusal != 0 {
 			return refusal, err
 		}
 		var holder *state.User
@@ -207,31 +212,32 @@ func (d *dryImport) addKey(line *importedRow) (byte, error) {
 // holder returns the account that has a name or would have it, or nil.
 func (d *dryImport) holder(username string) (*state.User, error) {
 	if email := d.coming[username]; email != "" {
-		return &state.User{Username: username, Email: email, PersonalOrg: d.personal[username]}, nil
+		return &state.User{Username: username, Email: email, PersonalOrg: d.personal[username], Origin: state.UnclaimedImported}, nil
 	}
 	return d.State.UserByName(username)
 }
 
-// organizationOf returns the organization that a key's line names by an id or an address, or "" if there is none.
-func (d *dryImport) organizationOf(line *importedRow) (string, error) {
+// organizationOf returns the organization that a key's line names by an id or an address, or "" if there is none. refusal is that
+// of ownerOf.
+func (d *dryImport) organizationOf(line *importedRow) (id string, refusal byte, err error) {
 	if id := line.row.Key.OrganizationID; id != "" {
 		if d.ids[id] && ownID(id, web.IDOrganization) {
-			return id, nil
+			return id, 0, nil
 		}
 		org, err := organization.Read(d.State, id)
 		if err != nil || org == nil || org.DeletedAt != 0 {
-			return "", err
+			return "", 0, err
 		}
-		return id, nil
+		return id, 0, nil
 	}
-	switch owner, err := d.ownerOf(line); {
-	case err != nil:
-		return "", err
+	switch owner, refusal, err := d.ownerOf(line); {
+	case err != nil || refusal != 0:
+		return "", refusal, err
 	case owner != nil && owner.DeletedAt == 0:
-		return owner.PersonalOrg, nil
+		return owner.PersonalOrg, 0, nil
 	}
 	if email, ok := web.NormalEmail(line.given); ok {
-		return d.personal[d.coming[email]], nil
+		return d.personal[d.coming[email]], 0, nil
 	}
-	return d.personal[line.given], nil
+	return d.personal[line.given], 0, nil
 }

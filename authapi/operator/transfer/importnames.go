@@ -13,7 +13,8 @@ import (
 
 // A username is contested if an import has refused or renamed a user's line with it, and another account has the name. Such a name
 // cannot identify a key's owner. The cluster stores each such line as a claim, even if no account has the name yet: the keys often
-// come in a later file, and anyone may register the name before then.
+// come in a later file, and anyone may register the name before then. A line also claims the name of an account that has the line's
+// address, but may be a stranger's.
 
 // rowContestedOwner is the result for a key whose owner is named by a contested username. The state machine never returns it.
 const rowContestedOwner = 0xff
@@ -76,12 +77,19 @@ func (n *nameClaims) note(claim *state.NameClaim) {
 }
 
 // noteResult takes what the state machine says about a row.
-func (n *nameClaims) noteResult(line *importedRow, code byte) {
+func (n *nameClaims) noteResult(line *importedRow, code byte) error {
 	user := line.row.User
-	if user == nil || line.made || code == state.RowExists {
-		return
+	if user == nil || line.made {
+		return nil
+	}
+	if code == state.RowExists {
+		holder, err := n.holder(user.Username)
+		if holder == nil || holder.ID == user.ID || hasHash(holder, user.PasswordHash) {
+			return err
+		}
 	}
 	n.noted = append(n.noted, state.NameClaim{Username: user.Username, Address: state.HashDigest(personKey(user)), Settled: code == state.RowDone})
+	return nil
 }
 
 // noteBackup takes the users of a backup who have not returned.
@@ -133,8 +141,10 @@ func (n *nameClaims) apply(change state.NameClaim) error {
 		if err != nil {
 			return err
 		}
-		if holder != nil && !n.importer.Accounts.HasProvisionalEmail(holder) && !(state.NameClaims{}).After(change).Contest(holder) {
-			return nil // the line is about the account that has the name
+		if holder != nil && !(state.NameClaims{}).After(change).Contest(holder) {
+			if doubt, err := n.importer.mayBeStranger(holder); !doubt || err != nil {
+				return err // the line is about the account that has the name
+			}
 		}
 	}
 	before, err := n.of(change.Username)
@@ -158,13 +168,14 @@ func (n *nameClaims) store(ctx context.Context) error {
 	return nil
 }
 
-// refusal returns the result for a key that names its owner by this username, or 0 if the key may be proposed.
-func (n *nameClaims) refusal(username string) (byte, error) {
-	claims, err := n.of(username)
+// refusal returns the result for a key that names its owner by a username, or 0 if the key may be proposed.
+func (n *nameClaims) refusal(row state.ImportRow) (byte, error) {
+	claims, err := n.of(row.Owner)
 	if err != nil || len(claims.Addresses) == 0 {
 		return 0, err
 	}
-	switch holder, err := n.holder(username); {
+	holder, err := n.holder(row.Owner)
+	switch {
 	case err != nil || holder == nil: // if it were proposed, a namesake could register first
 		return state.RowNoOwner, err
 	case n.importer.Accounts.HasProvisionalEmail(holder): // in a dry run, it still has the claim's address
@@ -172,5 +183,5 @@ func (n *nameClaims) refusal(username string) (byte, error) {
 	case claims.Contest(holder):
 		return rowContestedOwner, nil
 	}
-	return 0, nil
+	return n.importer.refuseStranger(row.Key, holder)
 }

@@ -231,7 +231,9 @@ func (r *importRun) settle(line *importedRow, code byte) error {
 		r.early = append(r.early, *line)
 		return nil
 	}
-	r.claims.noteResult(line, code)
+	if err := r.claims.noteResult(line, code); err != nil {
+		return err
+	}
 	code, again, err := r.settleUser(line, code, nil)
 	switch {
 	case err != nil:
@@ -256,10 +258,9 @@ func (r *importRun) owned(batch []importedRow) ([]importedRow, error) {
 			rows = append(rows, *line)
 			continue
 		}
-		owner, err := r.ownerOf(line)
-		var refusal byte
+		owner, refusal, err := r.ownerOf(line)
 		if err == nil && owner == nil && namesOwner(*line) {
-			refusal, err = r.claims.refusal(line.row.Owner)
+			refusal, err = r.claims.refusal(line.row)
 		}
 		if err != nil {
 			return nil, err
@@ -269,10 +270,10 @@ func (r *importRun) owned(batch []importedRow) ([]importedRow, error) {
 		case owner != nil:
 			line.row.Owner, line.row.SkipLocked = owner.Username, false // if it is locked, the line has its id
 			rows = append(rows, *line)
-		case !namesOwner(*line):
-			r.early = append(r.early, *line)
 		case refusal != 0:
 			r.report.count(line, refusal)
+		case !namesOwner(*line):
+			r.early = append(r.early, *line)
 		default:
 			rows = append(rows, *line)
 		}

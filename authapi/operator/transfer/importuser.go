@@ -163,21 +163,51 @@ func (m *Importer) settleUser(line *importedRow, code byte, coming map[string]st
 const rowEmailChanged = 0xfe
 
 // ownerOf finds the account that a key's line names by its address or id, nil if there is none. An address does not name a locked
-// account, because a stranger may have registered that.
-func (m *Importer) ownerOf(line *importedRow) (*state.User, error) {
+// account, because a stranger may have registered that. If refusal is not 0, it is the line's result.
+func (m *Importer) ownerOf(line *importedRow) (owner *state.User, refusal byte, err error) {
 	switch {
 	case line.given == "":
-		return nil, nil
+		return nil, 0, nil
 	case !ownID(line.given, web.IDUser):
-		user, err := m.Accounts.UserWithEmail(line.given)
-		if user != nil && m.Auth.MustVerify(user) {
-			return nil, nil
+		if owner, err = m.Accounts.UserWithEmail(line.given); owner == nil || m.Auth.MustVerify(owner) {
+			return nil, 0, err
 		}
-		return user, err
+		if refusal, err = m.refuseStranger(line.row.Key, owner); refusal != 0 || err != nil {
+			return nil, refusal, err
+		}
+		return owner, 0, nil
 	}
-	user, err := m.State.User(line.given)
-	if user == nil || user.DeletedAt != 0 {
-		return nil, err
+	if owner, err = m.State.User(line.given); owner == nil || owner.DeletedAt != 0 {
+		return nil, 0, err
 	}
-	return user, nil
+	return owner, 0, nil
+}
+
+// rowUnprovenOwner is the result of a new key that would go to an account that a stranger may have registered.
+const rowUnprovenOwner = 0xfc
+
+// mayBeStranger reports whether an account may belong to another person than the one who has its address in the other system.
+// Below level 16, an imported account cannot be told from a registered one, so only a locked account counts.
+func (m *Importer) mayBeStranger(user *state.User) (bool, error) {
+	if user.Origin != "" || user.Unclaimed != "" || m.State.Level() < state.Level16 {
+		return m.Accounts.HasProvisionalEmail(user), nil
+	}
+	proven, err := m.Accounts.HasProvenEmail(user)
+	return !proven, err
+}
+
+// refuseStranger returns rowUnprovenOwner or 0. The line of a key that exists passes, because it may remove access.
+func (m *Importer) refuseStranger(key *state.APIKey, owner *state.User) (byte, error) {
+	if doubt, err := m.mayBeStranger(owner); !doubt || err != nil {
+		return 0, err
+	}
+	if old, err := m.State.KeyByHash([32]byte(key.Hash)); old != nil || err != nil {
+		return 0, err
+	}
+	return rowUnprovenOwner, nil
+}
+
+// hasHash reports whether a stored user's password is the one that an import has brought with this hash.
+func hasHash(user *state.User, hash string) bool {
+	return hash != "" && (hash == user.PasswordHash || state.HashDigest(hash) == user.RehashedFrom)
 }

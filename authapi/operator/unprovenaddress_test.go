@@ -1,0 +1,121 @@
+package operator_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"sluice/authapi/apitest"
+	"sluice/authapi/operator"
+	"sluice/raftfsm/state"
+)
+
+// bcryptHash returns a valid hash that differs for each letter.
+func bcryptHash(letter string) string { return "$2b$04$" + strings.Repeat(letter, 53) }
+
+// accountOfKind makes an account whose owner has a password. Only "registered" may be a stranger's.
+func accountOfKind(e *apitest.API, kind, name string) operator.User {
+	e.T.Helper()
+	var err error
+	operators, email := e.Server.Operator, name+"@example.com"
+	switch kind {
+	case "registered", "verified":
+		e.Want(e.Send("POST", "/api/v1/auth/register", "", object{"email": email, "password": apitest.GoodPassword}), 201, "")
+		if kind == "verified" {
+			_, err = operators.SetVerifiedEmail(e.T.Context(), apitest.Operator, name, email)
+		}
+	case "created":
+		var made operator.CreatedUser
+		made, err = operators.CreateUser(e.T.Context(), apitest.Operator, name, email, false)
+		e.Want(e.Send("POST", "/api/v1/auth/login", "", object{"username": name, "password": made.Password, "new_password": apitest.GoodPassword}), 200, "")
+	case "imported":
+		e.Import(userLine(name, email, "password_hash", bcryptHash("x")))
+	}
+	if err != nil {
+		e.T.Fatal(err)
+	}
+	user, err := operators.FindUser(name)
+	if err != nil {
+		e.T.Fatal(err)
+	}
+	return user
+}
+
+// With open sign-up and no mail, a stranger can register a customer's address before the import.
+func TestImport_GivesNoKeyToAnUnprovenAddress(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	random := rand.New(rand.NewPCG(1, 2))
+	count := 0
+	for _, kind := range []string{"registered", "verified", "created", "imported"} {
+		for _, line := range []string{"none", "same name", "other password", "other name", "no name", "invalid", "with id"} {
+			count++
+			user := accountOfKind(e, kind, fmt.Sprint("alex", count))
+			owners := []string{user.ID, user.Username, user.Email}
+			var lines []any
+			for _, owner := range owners {
+				lines = append(lines, keyLine(owner, "owner", owner))
+			}
+			random.Shuffle(len(lines), func(i, j int) { lines[i], lines[j] = lines[j], lines[i] })
+			person := map[string]object{
+				"same name":      userLine(user.Username, user.Email),
+				"other password": userLine(user.Username, user.Email, "password_hash", bcryptHash("y")),
+				"other name":     userLine("the-"+user.Username, user.Email),
+				"no name":        {"type": "user", "email": user.Email},
+				"invalid":        userLine(user.Username, user.Email, "password_hash", "unknown"),
+				"with id":        userLine(user.Username, user.Email, "id", user.ID),
+			}[line]
+			switch {
+			case person == nil:
+			case random.IntN(2) == 0:
+				e.Import(userLine("first", "first@example.com"), person)
+			default:
+				lines = slices.Insert(lines, 1+random.IntN(len(lines)), any(person))
+			}
+			report := e.Import(lines...)
+
+			claimsName := slices.Contains([]string{"same name", "other password", "invalid"}, line)
+			for i, want := range []bool{true, kind != "registered" || !claimsName, kind != "registered"} {
+				if got := keyOwner(e, owners[i]) == user.Email; got != want || !want && !strings.Contains(apitest.Encode(report.Errors), "give its id") {
+					t.Errorf("%s, with the line %q: the key for %s is added: %t, want %t; errors: %v", kind, line, owners[i], got, want, report.Errors)
+				}
+			}
+		}
+	}
+}
+
+// An import below level 16 leaves no mark, so its accounts look like those that strangers have registered.
+func TestImport_RepeatsAFileOfAnEarlierLevel(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	e.Cluster.SetLevel(state.Level15)
+	user := userLine("ada", "ada@example.com", "password_hash", bcryptHash("x"))
+	key := keyLine("old", "owner", "ada@example.com")
+	wantOutcome(t, e.Import(user, key), "1 users, 1 keys, 0 exist, 0 updated, 0 failed")
+	if stored, err := e.Cluster.UserByName("ada"); err != nil || stored.Origin != "" {
+		t.Fatalf("the user is %+v (%v), want no field of level 16", stored, err)
+	}
+
+	e.Cluster.SetLevel(state.Level16)
+	key["enabled"] = false
+	wantOutcome(t, e.Import(user, key, keyLine("new", "owner", "ada")), "0 users, 1 keys, 1 exist, 1 updated, 0 failed")
+}
+
+func TestOperators_TrustAnAddressOnlyIfItIsProven(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	operators := e.Server.Operator
+	// A stranger may have registered an imported address in the other system.
+	for kind, want := range map[string]bool{"registered": false, "imported": false, "verified": true, "created": true} {
+		user := accountOfKind(e, kind, kind)
+		_, adding := operators.AddMember(t.Context(), apitest.Operator, operator.DefaultOrgID, user.Email, state.RoleAdmin, "")
+		_, verifying := operators.SetVerifiedEmail(t.Context(), apitest.Operator, user.Email, user.Email)
+		for call, err := range map[string]error{"adding": adding, "verifying": verifying} {
+			if (err == nil) != want || !want && !strings.Contains(err.Error(), user.ID) {
+				t.Errorf("%s a %s account by its address gives %v; want success: %t", call, kind, err, want)
+			}
+		}
+	}
+}
