@@ -62,7 +62,7 @@ func (p *pulse) nearPause(now time.Duration) bool {
 	return p.overdue(now) || int64(now) < p.pausedUntil.Load()
 }
 
-// Undelivered returns where the prices of the call's checks wait for its response. It returns nil after [Call.BillAtOnce].
+// Undelivered returns where the prices and the usage of the call's checks wait for its response. It returns nil after [Call.BillAtOnce].
 func (c *Call) Undelivered() *policy.Undelivered {
 	if c.delivery == nil || c.billsAtOnce {
 		return nil
@@ -79,7 +79,7 @@ func (c *Call) callerLeft() bool {
 	return mayHaveLeft && c.clientGone()
 }
 
-// waiveIfLeft makes the decision of c free if the caller of the call has left. Then the usage report does not show the price either.
+// waiveIfLeft makes the decision of c free if the caller of the call has left. Then the request log does not show the price either.
 func (c *Call) waiveIfLeft(call *Call) {
 	if c.decision.AwaitsDelivery() && call.callerLeft() {
 		c.Admission().Finish(policy.Ending{Kind: policy.Failed})
@@ -89,8 +89,8 @@ func (c *Call) waiveIfLeft(call *Call) {
 // delivery bills the checks of one response when its connection has sent it.
 type delivery struct {
 	policy.Undelivered
-	limits policy.Limits
-	ready  time.Duration // the uptime at which the caller was last believed to wait
+	edge  *Edge
+	ready time.Duration // the uptime at which the caller was last believed to wait
 }
 
 var deliveries = sync.Pool{New: func() any { return new(delivery) }}
@@ -102,7 +102,7 @@ func (c *Call) deliver() {
 		return
 	}
 	c.delivery = deliveries.Get().(*delivery)
-	d.limits, d.ready = c.edge.cfg.Limits, uptime()
+	d.edge, d.ready = c.edge, uptime()
 	switch {
 	case c.HTTP.Response.StatusCode() >= http.StatusInternalServerError, c.callerLeft():
 		d.finish(false)
@@ -118,6 +118,6 @@ func (d *delivery) Written(w conn.Write) {
 }
 
 func (d *delivery) finish(delivered bool) {
-	d.Finish(d.limits, delivered)
+	d.Finish(d.edge.cfg.Limits, d.edge.cfg.Meter, delivered)
 	deliveries.Put(d)
 }

@@ -10,6 +10,7 @@ import (
 	"sluice/authapi/traffic/meter"
 	"sluice/authapi/traffic/requestlog"
 	"sluice/limiter"
+	"sluice/raftfsm/state"
 )
 
 // Admission owns the charges, the slots and the usage row of one request. Callers only say how the request has ended.
@@ -466,6 +467,7 @@ func (d *Decision) addItem() *item {
 
 // End ends Sluice's own part in the request. Charges that await neither an answer nor a settlement become final, and
 // the limit headers show the final ones. row gets the request's units and is counted, unless it has no organization.
+// An admitted check is counted by [Undelivered.Finish].
 func (d *Decision) End(m *meter.Meter, row *meter.Request, now time.Time) {
 	a := d.Admission()
 	if a.kept {
@@ -481,7 +483,11 @@ func (d *Decision) End(m *meter.Meter, row *meter.Request, now time.Time) {
 	a.settle(&Ending{Kind: Passed}, false)
 	if !hasOpenRow && row.Organization != "" {
 		a.fill(row)
-		m.Record(row, now)
+		if row.Outcome == state.UsageAdmitted && d.paysOnDelivery() {
+			d.Undelivered.addRow(row, now)
+		} else {
+			m.Record(row, now)
+		}
 	}
 	for i := range a.items {
 		it := &a.items[i]

@@ -56,7 +56,7 @@ type Request struct {
 	Hold *Hold
 	// Trust determines which buckets take Stated and Hold.
 	Trust Trust
-	// Undelivered is set for a check. Its fixed prices wait there, and are billed when its response has left.
+	// Undelivered is set for a check. Its fixed prices and its usage wait there, and are billed when its response has left.
 	Undelivered *Undelivered
 }
 
@@ -162,7 +162,7 @@ func (d *Decision) add(p *Limit, charge limiter.Charge) {
 		d.windows++
 	}
 	charge.Cost = d.advance(p, &charge)
-	charge.Certain = d.Undelivered != nil && d.sold && d.Hold == nil && !charge.Quota.IsZero() && !p.isSlots()
+	charge.Certain = d.paysOnDelivery() && !charge.Quota.IsZero() && !p.isSlots()
 	if p.IsBalance() && d.readsAnswer(p) {
 		d.coverResponse(p, &charge)
 	}

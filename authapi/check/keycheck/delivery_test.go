@@ -3,6 +3,7 @@ package keycheck_test
 import (
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
 	"slices"
 	"strings"
@@ -56,41 +57,66 @@ func TestKeyVerify_TheLastCreditOfABatch(t *testing.T) {
 	}
 }
 
-// The caller repeats a batch whose response has broken off, so none of its checks may be billed.
+// The caller repeats a batch whose response has broken off, so none of its checks may be billed. A seller without a balance or a quota
+// bills by the usage report alone.
 func TestKeyVerify_HalfAResponseIsFree(t *testing.T) {
-	apitest.InBubble(t, func(t *testing.T) {
-		e := apitest.StartAccounts(t, func(c *authapi.Config) {
-			apitest.UseLog(t, c)
-			c.Limit.Policies = []policy.Policy{apitest.Balance("credits", policy.ByOwner)}
+	for _, policies := range [][]policy.Policy{{apitest.Balance("credits", policy.ByOwner)}, nil} {
+		apitest.InBubble(t, func(t *testing.T) {
+			e := apitest.StartAccounts(t, func(c *authapi.Config) {
+				apitest.UseLog(t, c)
+				c.Limit.Policies = policies
+			})
+			p := e.Register()
+			service := apitest.SecretOf(e.KeyWith(p.Token, p.Org, nil))
+			// With the metadata, the response is larger than the connection's buffer.
+			key := e.KeyWith(p.Token, p.Org, object{"owner": "acme", "metadata": object{"note": strings.Repeat("x", 400)}})
+			name := quota.BalanceName{Organization: p.Org, Policy: "credits", By: quota.ByOwner, Subject: "acme"}
+			queries := []string{""}
+			if policies != nil {
+				e.Grant(name, 10_000)
+				queries = append(queries, "&policy=credits")
+			}
+
+			random, served := rand.New(rand.NewPCG(1, 2)), 0
+			for range 6 {
+				checks := slices.Repeat([]object{{"credential": apitest.SecretOf(key)}}, 90+random.IntN(11))
+				for range random.IntN(3) {
+					abandonBatch(e, service, checks, 1024+random.IntN(4096))
+				}
+				e.Want(e.Send("POST", "/api/v1/keys/verify-many", service, object{"checks": checks}), 200, "")
+				synctest.Wait()
+				served += len(checks)
+			}
+			for _, query := range queries {
+				report := e.Send("GET", apitest.OrganizationsPath+p.Org+"/usage?by=owner&owner=acme"+query, p.Token, nil)
+				apitest.WantFields(t, report.Object(t)["data"].([]any)[0], object{"units": float64(served)})
+			}
+			if policies == nil {
+				return
+			}
+			if s := e.Statement(name); s.Spent != int64(served) || s.Held != 0 {
+				t.Errorf("%d are spent and %d held, want %d and 0", s.Spent, s.Held, served)
+			}
 		})
-		p := e.Register()
-		service := apitest.SecretOf(e.KeyWith(p.Token, p.Org, nil))
-		// With the metadata, the response is larger than the connection's buffer.
-		key := e.KeyWith(p.Token, p.Org, object{"owner": "acme", "metadata": object{"note": strings.Repeat("x", 400)}})
-		batch := object{"checks": slices.Repeat([]object{{"credential": apitest.SecretOf(key)}}, 100)}
-		name := quota.BalanceName{Organization: p.Org, Policy: "credits", By: quota.ByOwner, Subject: "acme"}
-		e.Grant(name, 1000)
+	}
+}
 
-		conn, err := apitest.Dial(e.Addr)
-		if err != nil {
-			t.Fatal(err)
-		}
-		conn.SetDeadline(time.Now().Add(apitest.Timeout))
-		body := apitest.Encode(batch)
-		fmt.Fprintf(conn, "POST /api/v1/keys/verify-many HTTP/1.1\r\nHost: sluice\r\nX-API-Key: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", service, len(body), body)
-		beginning := make([]byte, 4096)
-		if _, err := io.ReadFull(conn, beginning); err != nil || !strings.Contains(string(beginning), `"valid":true`) {
-			t.Fatalf("got %s, %v", beginning, err)
-		}
-		conn.Close()
-		synctest.Wait()
-
-		e.Send("POST", "/api/v1/keys/verify-many", service, batch)
-		synctest.Wait()
-		if s := e.Statement(name); s.Spent != 100 || s.Held != 0 {
-			t.Errorf("%d are spent and %d held, want 100 and 0", s.Spent, s.Held)
-		}
-	})
+// abandonBatch sends a batch, and closes its connection after so many bytes of the response. Call it in a bubble.
+func abandonBatch(e *apitest.API, service string, checks []object, bytes int) {
+	e.T.Helper()
+	conn, err := apitest.Dial(e.Addr)
+	if err != nil {
+		e.T.Fatal(err)
+	}
+	conn.SetDeadline(time.Now().Add(apitest.Timeout))
+	body := apitest.Encode(object{"checks": checks})
+	fmt.Fprintf(conn, "POST /api/v1/keys/verify-many HTTP/1.1\r\nHost: sluice\r\nX-API-Key: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", service, len(body), body)
+	beginning := make([]byte, bytes)
+	if _, err := io.ReadFull(conn, beginning); err != nil || !strings.Contains(string(beginning), `"valid":true`) {
+		e.T.Fatalf("got %s, %v", beginning, err)
+	}
+	conn.Close()
+	synctest.Wait()
 }
 
 // After the response, the server waits for the rest of a body that the check has not read. The billing must not wait too.

@@ -5,8 +5,9 @@
 //
 // # Nothing is lost, and nothing counts twice
 //
-// A request is counted in a mapped file, the journal, before its response is sent. The kernel keeps that memory if the process is
-// killed. [Meter.Sync] limits how much is lost in a power loss.
+// A request is counted in a mapped file, the journal, before its response is sent. An admitted check is counted just after that,
+// because its caller repeats it if no response comes. The kernel keeps that memory if the process is killed.
+// [Meter.Sync] limits how much is lost in a power loss.
 //
 // Send closes the open batch and proposes its rows in sorted order. It frees the batch's pages only after that. A process that
 // finds pages in the journal sends them under the run and batch that they name. The state knows how far each run has come
