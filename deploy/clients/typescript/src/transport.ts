@@ -127,7 +127,7 @@ export class Transport {
       aborted = true;
       exchange?.abort(new Error(`no answer within ${timeoutMs} ms`));
     };
-    const timer = setTimeout(abort, timeoutMs);
+    const stopTimer = afterRunning(timeoutMs, abort);
     signal?.addEventListener("abort", abort);
     try {
       for (;;) {
@@ -142,10 +142,26 @@ export class Transport {
         }
       }
     } finally {
-      clearTimeout(timer);
+      stopTimer();
       signal?.removeEventListener("abort", abort);
     }
   }
+}
+
+/**
+ * Is `setTimeout`, but a blocked event loop uses up at most a quarter of the time, and the sockets are read first. Otherwise, a busy process
+ * would drop a response that has arrived, and the retry would be billed again. It returns the function that stops the timer.
+ */
+function afterRunning(ms: number, expire: () => void): () => void {
+  let quarters = 0;
+  let last: NodeJS.Immediate | undefined;
+  const timer = setInterval(() => {
+    if (++quarters === 4) last = setImmediate(expire);
+  }, Math.ceil(ms / 4));
+  return () => {
+    clearInterval(timer);
+    clearImmediate(last);
+  };
 }
 
 function answerOf({ method }: Request, { status, title, body, etag }: Response, decode: Call["decode"]): unknown {

@@ -1,11 +1,12 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { before, test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import express from "express";
 import { rateLimit } from "express-rate-limit";
 import { authenticate, limit } from "../dist/express.js";
 import { type IdempotentOptions, type KeyCheck, Sluice, SluiceStore, UnavailableError } from "../dist/index.js";
-import { clientOf, dev, hangUp, loseAnswer, newCheck, newCustomer, patience, serve, sluice, startSelling } from "./cluster.ts";
+import { clientOf, dev, eventually, hangUp, loseAnswer, newCheck, newCustomer, patience, serve, sluice, startSelling } from "./cluster.ts";
 
 before(() => startSelling());
 
@@ -89,5 +90,25 @@ test("a call that was not repeated does not fail open", async (t) => {
       const url = await serve(t, express().set("env", "test").use(guard, (_, response) => response.end()));
       assert.equal((await fetch(url, { headers: { "X-API-Key": "wrong" } })).status, want);
     }
+  }
+});
+
+// The response arrives while the event loop is blocked, and the timers run before it is read.
+test("a busy event loop bills nothing twice", async () => {
+  const timeoutMs = 2000;
+  for (const options of [{}, { fetch }]) {
+    const client = new Sluice({ nodes: dev.nodes, key: dev.key, timeoutMs, ...options });
+    const customer = await newCustomer();
+    const calls = 4;
+    for (let turns = 0; turns < calls; turns++) {
+      await verify({ dry_run: true })(client, customer); // opens the connection
+      await setImmediate();
+      const verdict = verify({})(client, customer);
+      for (let i = 0; i < turns; i++) await setImmediate();
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, timeoutMs + 200);
+      await verdict;
+    }
+    await eventually(async () => assert.partialDeepStrictEqual(await sluice.getBalance(customer.id), { held: 0 }));
+    assert.equal((await sluice.getBalance(customer.id)).spent, calls);
   }
 });
