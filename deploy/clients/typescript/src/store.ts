@@ -44,8 +44,11 @@ export class SluiceStore {
   readonly #sluice: Sluice;
   readonly #options: StoreOptions;
   #limiter?: LimiterOptions;
-  /** Whether the current request has spent a unit. The limiter may also give back the hit of a refusal, and names only its key. */
-  readonly #hit = new AsyncLocalStorage<{ spent: boolean }>();
+  /**
+   * Until when the current request's unit counts, by `performance.now()`; 0 if it has spent none. The limiter names only the key, also for a
+   * refusal or an expired hit. A refund would then free another request's unit.
+   */
+  readonly #hit = new AsyncLocalStorage<{ countsUntil: number }>();
 
   constructor(sluice: Sluice, options: StoreOptions = {}) {
     this.prefix = options.prefix ?? "rl:";
@@ -60,12 +63,13 @@ export class SluiceStore {
 
   async increment(key: string): Promise<Hits> {
     const check = this.#checkOf(key);
-    const hit = { spent: false };
+    const hit = { countsUntil: 0 };
     this.#hit.enterWith(hit); // before the first await, so that the rest of the limiter's work on this request has it too
     if (check.limit > maxUnits) return uncounted(1, check);
     try {
+      const askedAt = performance.now();
       const { allowed, limit, remaining, reset_at } = await this.#sluice.check(check);
-      hit.spent = allowed;
+      if (allowed) hit.countsUntil = askedAt + check.window_seconds * 1000;
       return { totalHits: allowed ? Math.max(limit - remaining, 1) : check.limit + 1, resetTime: new Date(reset_at) };
     } catch (error) {
       const { refusal } = withoutVerdict(error, this.#options);
@@ -85,7 +89,7 @@ export class SluiceStore {
 
   /** The limiter calls it after the response, and does not catch its errors. So a failure only goes to `onError`, and the hit stays counted. */
   async decrement(key: string): Promise<void> {
-    if (this.#hit.getStore()?.spent === false) return;
+    if (performance.now() >= (this.#hit.getStore()?.countsUntil ?? Infinity)) return;
     const check = this.#checkOf(key);
     if (check.limit <= maxUnits) await this.#sluice.refund(check).catch((error) => withoutVerdict(error, this.#options));
   }

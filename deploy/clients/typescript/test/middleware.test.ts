@@ -245,3 +245,13 @@ test("store: earlier refusals cost no later success its refund", async (t) => {
     await eventually(async () => assert.equal((await guard.getKey("127.0.0.1"))?.totalHits, 0));
   }
 });
+
+test("store: a request that outlasts the window frees no other request's hit", async (t) => {
+  const store = new SluiceStore(sluice, { prefix: randomUUID() });
+  store.init({ windowMs: 3_600_000, limit: 2, skipSuccessfulRequests: true });
+  await store.increment("ada");
+  const later = performance.now() + 3_600_000;
+  t.mock.method(performance, "now", () => later);
+  await store.decrement("ada");
+  assert.equal((await store.get("ada")).totalHits, 1);
+});
