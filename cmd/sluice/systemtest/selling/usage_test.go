@@ -32,7 +32,16 @@ func (k *usageClient) ask(url string, i int) bool {
 	req, _ := http.NewRequest("GET", url+paths[i%len(paths)], nil)
 	req.Header.Set("X-API-Key", k.Secret)
 	// On a connection that was used before, Go would repeat a request unseen.
-	res, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: harness.UsagePatience}).Do(req)
+	client := &http.Client{Transport: &http.Transport{MaxConnsPerHost: 1}, Timeout: harness.UsagePatience}
+	defer client.CloseIdleConnections()
+	res, err := client.Do(req)
+	if err == nil && i%len(paths) == 0 && res.StatusCode == http.StatusOK {
+		// A node counts an admitted check just after its response. Only the connection's next response shows that it has.
+		res.Body.Close()
+		if _, lost := harness.Send(url, harness.Request{Path: "/livez", Client: client}); lost != nil {
+			err = errors.New("the check may be uncounted")
+		}
+	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if err != nil {
