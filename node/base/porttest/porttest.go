@@ -1,4 +1,4 @@
-// Package porttest supports tests that need a port on which nobody listens. The system may give the port of a closed listener to the
+// Package porttest supports tests that need a port on which nothing listens. The system may give the port of a closed listener to the
 // next one, which would then respond in the place of a stopped server.
 package porttest
 
