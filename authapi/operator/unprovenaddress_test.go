@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"golang.org/x/crypto/bcrypt"
+
 	"sluice/authapi/apitest"
 	"sluice/authapi/operator"
 	"sluice/raftfsm/state"
@@ -46,10 +48,18 @@ func accountOfKind(e *apitest.API, kind, name string) operator.User {
 // With open sign-up and no mail, a stranger can register a customer's address before the import.
 func TestImport_GivesNoKeyToAnUnprovenAddress(t *testing.T) {
 	t.Parallel()
+	importForKinds(t, state.Level16, "registered", "verified", "created", "imported")
+	importForKinds(t, state.Level15, "registered", "verified", "imported")
+}
+
+// importForKinds imports a user's line and keys for accounts of these kinds, in all combinations.
+func importForKinds(t *testing.T, level uint64, kinds ...string) {
+	t.Helper()
 	e := apitest.StartAccounts(t, nil)
+	e.Cluster.SetLevel(level)
 	random := rand.New(rand.NewPCG(1, 2))
 	count := 0
-	for _, kind := range []string{"registered", "verified", "created", "imported"} {
+	for _, kind := range kinds {
 		for _, line := range []string{"none", "same name", "other password", "other name", "no name", "invalid", "with id"} {
 			count++
 			user := accountOfKind(e, kind, fmt.Sprint("alex", count))
@@ -76,29 +86,48 @@ func TestImport_GivesNoKeyToAnUnprovenAddress(t *testing.T) {
 			}
 			report := e.Import(lines...)
 
-			claimsName := slices.Contains([]string{"same name", "other password", "invalid"}, line)
+			claimsName := slices.Contains([]string{"same name", "other password", "no name", "invalid"}, line)
 			for i, want := range []bool{true, kind != "registered" || !claimsName, kind != "registered"} {
 				if got := keyOwner(e, owners[i]) == user.Email; got != want || !want && !strings.Contains(apitest.Encode(report.Errors), "give its id") {
-					t.Errorf("%s, with the line %q: the key for %s is added: %t, want %t; errors: %v", kind, line, owners[i], got, want, report.Errors)
+					t.Errorf("level %d, %s, with the line %q: the key for %s is added: %t, want %t; errors: %v", level, kind, line, owners[i], got, want, report.Errors)
 				}
 			}
 		}
 	}
 }
 
-// An import below level 16 leaves no mark, so its accounts look like those that strangers have registered.
+// A line without a username yields one from its address, and a later line may name the key's owner by that.
+func TestImport_GivesNoKeyToAStrangerWithADerivedName(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	for kind, want := range map[string]string{"registered": "", "imported": "imported@example.com"} {
+		accountOfKind(e, kind, kind)
+		e.Import(object{"type": "user", "email": kind + "@customer.example"}, keyLine(kind, "owner", kind))
+		if got := keyOwner(e, kind); got != want {
+			t.Errorf("the key for the name of a %s account belongs to %q, want %q", kind, got, want)
+		}
+	}
+}
+
+// An import below level 16 leaves no mark. So after a sign-in, its accounts look like those that strangers have registered.
 func TestImport_RepeatsAFileOfAnEarlierLevel(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, nil)
 	e.Cluster.SetLevel(state.Level15)
-	user := userLine("ada", "ada@example.com", "password_hash", bcryptHash("x"))
+	hash, err := bcrypt.GenerateFromPassword([]byte(apitest.GoodPassword), bcrypt.MinCost)
+	if err != nil {
+		t.Fatal(err)
+	}
+	user := userLine("ada", "ada@example.com", "password_hash", string(hash))
 	key := keyLine("old", "owner", "ada@example.com")
 	wantOutcome(t, e.Import(user, key), "1 users, 1 keys, 0 exist, 0 updated, 0 failed")
 	if stored, err := e.Cluster.UserByName("ada"); err != nil || stored.Origin != "" {
 		t.Fatalf("the user is %+v (%v), want no field of level 16", stored, err)
 	}
 
+	e.Login(apitest.Person{Name: "ada"})
 	e.Cluster.SetLevel(state.Level16)
+	wantOutcome(t, e.Import(keyLine("by address", "owner", "ada@example.com")), "0 users, 0 keys, 0 exist, 0 updated, 1 failed")
 	key["enabled"] = false
 	wantOutcome(t, e.Import(user, key, keyLine("new", "owner", "ada")), "0 users, 1 keys, 1 exist, 1 updated, 0 failed")
 }

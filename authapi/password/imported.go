@@ -21,6 +21,13 @@ func isBcrypt(encoded string) bool {
 	return strings.HasPrefix(encoded, "$2a$") || strings.HasPrefix(encoded, "$2b$") || strings.HasPrefix(encoded, "$2y$")
 }
 
+// Foreign reports whether a stored hash is of a kind that Sluice never makes, so that only an import can have brought it.
+func Foreign(encoded string) bool {
+	hash, err := readHash(encoded)
+	_, own := hash.(phc)
+	return err == nil && !own
+}
+
 // ImportedHash converts another system's hash to the stored form. If the hash is unsupported or too expensive, wrong says why.
 func (p *Hasher) ImportedHash(text string) (encoded, wrong string) {
 	encoded = foreignHash(text)

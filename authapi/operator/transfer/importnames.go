@@ -13,8 +13,8 @@ import (
 
 // A username is contested if an import has refused or renamed a user's line with it, and another account has the name. Such a name
 // cannot identify a key's owner. The cluster stores each such line as a claim, even if no account has the name yet: the keys often
-// come in a later file, and anyone may register the name before then. A line also claims the name of an account that has the line's
-// address, but may be a stranger's.
+// come in a later file, and anyone may register the name before then. A line also claims a name that it has or yields, if
+// the account with that name may be a stranger's.
 
 // rowContestedOwner is the result for a key whose owner is named by a contested username. The state machine never returns it.
 const rowContestedOwner = 0xff
@@ -79,17 +79,33 @@ func (n *nameClaims) note(claim *state.NameClaim) {
 // noteResult takes what the state machine says about a row.
 func (n *nameClaims) noteResult(line *importedRow, code byte) error {
 	user := line.row.User
-	if user == nil || line.made {
+	if user == nil {
 		return nil
 	}
-	if code == state.RowExists {
-		holder, err := n.holder(user.Username)
-		if holder == nil || holder.ID == user.ID || hasHash(holder, user.PasswordHash) {
+	if line.made || code == state.RowExists {
+		if met, err := n.meetsStranger(line.row, code); !met || err != nil {
 			return err
 		}
 	}
 	n.noted = append(n.noted, state.NameClaim{Username: user.Username, Address: state.HashDigest(personKey(user)), Settled: code == state.RowDone})
 	return nil
+}
+
+// meetsStranger reports whether the username of a user's row belongs to an account that may be a stranger's. That does not matter if the
+// row's id or password shows that the person has an account already.
+func (n *nameClaims) meetsStranger(row state.ImportRow, code byte) (bool, error) {
+	if code == state.RowDone {
+		return false, nil
+	}
+	holder, err := n.holder(row.User.Username)
+	if holder == nil {
+		return false, err
+	}
+	if doubt, err := n.importer.mayBeStranger(holder); !doubt || err != nil {
+		return false, err
+	}
+	known, err := n.importer.storedUser(row)
+	return known == nil || known.ID != row.User.ID && !hasHash(known, row.User.PasswordHash), err
 }
 
 // noteBackup takes the users of a backup who have not returned.

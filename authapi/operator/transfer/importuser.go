@@ -8,6 +8,7 @@ import (
 	"sluice/authapi/account"
 	"sluice/authapi/account/organization"
 	"sluice/authapi/operator/importfile"
+	"sluice/authapi/password"
 	"sluice/authapi/web"
 	"sluice/raftfsm/base/textfile"
 	"sluice/raftfsm/state"
@@ -187,10 +188,10 @@ func (m *Importer) ownerOf(line *importedRow) (owner *state.User, refusal byte, 
 const rowUnprovenOwner = 0xfc
 
 // mayBeStranger reports whether an account may belong to another person than the one who has its address in the other system.
-// Below level 16, an imported account cannot be told from a registered one, so only a locked account counts.
+// An account from below level 16 has no origin, so only its password can show that an import has made it.
 func (m *Importer) mayBeStranger(user *state.User) (bool, error) {
-	if user.Origin != "" || user.Unclaimed != "" || m.State.Level() < state.Level16 {
-		return m.Accounts.HasProvisionalEmail(user), nil
+	if user.Origin != "" || user.Unclaimed != "" || password.Foreign(user.PasswordHash) {
+		return false, nil
 	}
 	proven, err := m.Accounts.HasProvenEmail(user)
 	return !proven, err
