@@ -9,13 +9,14 @@ import (
 	"sluice/authapi/base/tick"
 	"sluice/authapi/edge/conn"
 	"sluice/authapi/policy"
+	"sluice/authapi/replica/waiting"
 )
 
 // This file bills a check only if its response has left for a caller that is still connected. A proxy or a service that gets no response
 // asks another node, and the request would be billed twice.
 //
 // A caller gives up only if it has waited. So the node looks at the connection only if the call took long, or if the process has
-// stood still. Only then can a caller that has closed just its sending side get a free check.
+// stood still. Only then can a caller that has closed just its sending side be mistaken for one that has left.
 
 const (
 	// pulseEvery is how often the node shows that it runs. A pulse that is pulseLate behind means that the process has stood still.
@@ -79,10 +80,16 @@ func (c *Call) callerLeft() bool {
 	return mayHaveLeft && c.clientGone()
 }
 
-// waiveIfLeft makes the decision of c free if the caller of the call has left. Then the request log does not show the price either.
-func (c *Call) waiveIfLeft(call *Call) {
-	if c.decision.AwaitsDelivery() && call.callerLeft() {
-		c.Admission().Finish(policy.Ending{Kind: policy.Failed})
+// refuseIfLeft turns the response of checks that await their delivery into a 503 if the caller has left. It may have closed only its
+// sending side, and must not read that an unbilled check is valid.
+func (c *Call) refuseIfLeft() {
+	if c.delivery.Empty() && !c.decision.AwaitsDelivery() {
+		return
+	}
+	c.delivery.ready = uptime()
+	if c.callerLeft() {
+		c.NoteClientGone()
+		c.fail(waiting.ErrClientGone)
 	}
 }
 
@@ -102,9 +109,9 @@ func (c *Call) deliver() {
 		return
 	}
 	c.delivery = deliveries.Get().(*delivery)
-	d.edge, d.ready = c.edge, uptime()
+	d.edge = c.edge
 	switch {
-	case c.HTTP.Response.StatusCode() >= http.StatusInternalServerError, c.callerLeft():
+	case c.HTTP.Response.StatusCode() >= http.StatusInternalServerError:
 		d.finish(false)
 	case c.described.asked != nil || !conn.AfterWrite(c.HTTP.Conn(), d): // over HTTP/2, another goroutine writes at a time of its own
 		d.finish(true)

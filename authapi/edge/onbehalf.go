@@ -113,7 +113,6 @@ func (c *Call) OnBehalf(q *Check) (policy.Standing, error) {
 		err = c.awaitFor(q, err)
 	}
 	if !q.DryRun {
-		other.waiveIfLeft(c)
 		other.endCheck(c, err)
 	}
 	if p, refused := errors.AsType[*web.Problem](err); refused && !q.DryRun {

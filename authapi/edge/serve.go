@@ -160,8 +160,8 @@ func (c *Call) finish() {
 	if c.body.state == bodyAwaited {
 		return // handle continues when the body arrives
 	}
+	c.refuseIfLeft()
 	c.HTTP.Response.Header.SetCanonical(web.HeaderRequestID, c.id.bytes())
-	c.waiveIfLeft(c)
 	c.end(c.HTTP.Response.StatusCode()) // before the limit headers, which show what is left after a refund
 	c.writeLimitHeaders()
 	if c.respondsForApplication() {

@@ -66,16 +66,8 @@ func (u *Undelivered) Finish(limits Limits, m *meter.Meter, delivered bool) {
 	u.charges, u.rows, u.buffer = u.charges[:0], u.rows[:0], u.buffer[:0]
 }
 
-// AwaitsDelivery reports whether the request was admitted with a price that waits for its response.
-func (d *Decision) AwaitsDelivery() bool {
-	a := d.Admission()
-	for i := range a.items {
-		if a.items[i].open && a.charges[i].Certain {
-			return true
-		}
-	}
-	return false
-}
+// AwaitsDelivery reports whether the request is an admitted check that [Decision.End] will hand to its [Undelivered].
+func (d *Decision) AwaitsDelivery() bool { return d.paysOnDelivery() && !d.Admission().ended }
 
 // paysOnDelivery reports whether the request is a check that is free unless its response leaves. A hold stays open either way.
 func (d *Decision) paysOnDelivery() bool { return d.Undelivered != nil && d.sold && d.Hold == nil }

@@ -7,6 +7,8 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -148,5 +150,55 @@ func TestForwardAuth_IsBilledBeforeItsBodyEnds(t *testing.T) {
 	io.Copy(io.Discard, conn)
 	if s := e.Statement(name); s.Spent != 1 {
 		t.Errorf("%d are spent, want 1", s.Spent)
+	}
+}
+
+// After a long call, the node takes a caller that has closed its sending side for one that has left. That caller still reads the response.
+func TestChecks_AreRefusedIfTheyAreNotBilled(t *testing.T) {
+	t.Parallel()
+	var sending sync.RWMutex // keeps the node from deciding before the caller has closed its side
+	var slow atomic.Bool
+	var ahead atomic.Int64
+	e := apitest.StartAccounts(t, func(c *authapi.Config) {
+		apitest.UseLog(t, c)
+		apitest.TrustLoopback(c)
+		c.Limit.Policies = []policy.Policy{apitest.Balance("credits", policy.ByOwner)}
+		clock := c.Clock
+		c.Clock = func() time.Time {
+			sending.RLock()
+			defer sending.RUnlock()
+			if slow.Load() {
+				ahead.Add(int64(100 * time.Millisecond))
+			}
+			return clock().Add(time.Duration(ahead.Load()))
+		}
+	})
+	p := e.Register()
+	service, key := apitest.SecretOf(e.KeyWith(p.Token, p.Org, nil)), apitest.SecretOf(e.KeyWith(p.Token, p.Org, object{"owner": "acme"}))
+	name := quota.BalanceName{Organization: p.Org, Policy: "credits", By: quota.ByOwner, Subject: "acme"}
+	e.Grant(name, 100)
+
+	check := object{"credential": key}
+	for _, call := range []struct{ path, key, body string }{
+		{"/api/v1/keys/verify", service, apitest.Encode(check)},
+		{"/api/v1/keys/verify-many", service, apitest.Encode(object{"checks": []object{check}})},
+		{apitest.CredentialCheck, key, ""},
+	} {
+		conn, err := net.DialTimeout("tcp", e.Addr, apitest.Timeout)
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn.SetDeadline(time.Now().Add(apitest.Timeout))
+		sending.Lock()
+		slow.Store(true)
+		fmt.Fprintf(conn, "POST %s HTTP/1.1\r\nHost: sluice\r\nX-API-Key: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", call.path, call.key, len(call.body), call.body)
+		conn.(*net.TCPConn).CloseWrite()
+		sending.Unlock()
+		response, err := io.ReadAll(conn)
+		slow.Store(false)
+		conn.Close()
+		if s := e.Statement(name); !strings.HasPrefix(string(response), "HTTP/1.1 503") || s.Spent != 0 || s.Held != 0 {
+			t.Errorf("%s: %d are spent and %d held, and the response is %.200q, %v; want nothing billed and a 503", call.path, s.Spent, s.Held, response, err)
+		}
 	}
 }
