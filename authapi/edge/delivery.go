@@ -121,7 +121,7 @@ func (c *Call) deliver() {
 // Written implements conn.WriteWatcher.
 func (d *delivery) Written(w conn.Write) {
 	pausedMeanwhile := uptime()-d.ready >= longCall
-	d.finish(w.OK && !(pausedMeanwhile && w.HungUp()))
+	d.finish(w.OK && !(pausedMeanwhile && w.Lost()))
 }
 
 func (d *delivery) finish(delivered bool) {

@@ -14,8 +14,8 @@ type Write struct {
 	conn *conn
 }
 
-// HungUp is as the function of that name.
-func (w Write) HungUp() bool { return socketHungUp(w.conn) }
+// Lost reports whether the peer has hung up without acknowledging the response. It makes system calls.
+func (w Write) Lost() bool { return socketHungUp(w.conn) && socketUnacknowledged(w.conn) }
 
 // AfterWrite tells w, once, whether the next response has been written to raw. It reports false, and never tells w, if raw is a Stream
 // or of another listener. The server needs [Tracker.NoteState].
