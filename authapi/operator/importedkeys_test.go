@@ -107,7 +107,7 @@ func TestImportedKey_AllPathsAgree(t *testing.T) {
 					}
 				}
 				want("before the import", false, first)
-				line := object{"type": "api_key", "name": "k", "owner": p.Name, "sha256": hex.EncodeToString(importedKey("", key).Hash), "scopes": []string{"*"}}
+				line := object{"type": "api_key", "name": "k", "owner": p.ID, "sha256": hex.EncodeToString(importedKey("", key).Hash), "scopes": []string{"*"}}
 				if report, err := e.Server.Operator.Importer(operator.Operator{}).Import(t.Context(), strings.NewReader(apitest.Encode(line)), 1, false); err != nil || report.Keys != 1 {
 					t.Fatalf("import: %+v, %v", report, err)
 				}

@@ -43,7 +43,7 @@ func TestReimport_Keys(t *testing.T) {
 		"scopes": {[]string{}, 403}, "allowed_networks": {[]string{"192.0.2.1"}, 403},
 	} {
 		secret := "an-old-key-for-" + field
-		line := keyLine(secret, "owner", p.Name, "revoked_at", "")
+		line := keyLine(secret, "owner", p.ID, "revoked_at", "")
 		if r := e.Import(line); r.Keys != 1 || status(secret) != 200 {
 			t.Fatalf("%+v", r)
 		}
@@ -134,7 +134,7 @@ func TestImport_CustomersKeysAreTheOperators(t *testing.T) {
 	}
 	customers, personal := object{"key": "an-old-key-of-acme"}, object{"key": "an-old-personal-key"}
 	text := apitest.Encode(keyLine(apitest.SecretOf(customers), "organization_id", team, "owner", "acme")) + "\n" +
-		apitest.Encode(keyLine(apitest.SecretOf(personal), "owner", p.Name))
+		apitest.Encode(keyLine(apitest.SecretOf(personal), "owner", p.ID))
 	if _, err := e.Server.Operator.Importer(apitest.Operator).Import(t.Context(), strings.NewReader(text), 1, false); err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 
+	"sluice/authapi/account"
 	"sluice/authapi/apitest"
 	"sluice/authapi/operator"
 	"sluice/raftfsm/state"
@@ -60,7 +61,7 @@ func importForKinds(t *testing.T, level uint64, kinds ...string) {
 	random := rand.New(rand.NewPCG(1, 2))
 	count := 0
 	for _, kind := range kinds {
-		for _, line := range []string{"none", "same name", "other password", "other name", "no name", "invalid", "with id"} {
+		for _, line := range []string{"none", "same name", "other password", "other name", "no name", "invalid", "invalid without name", "with id"} {
 			count++
 			user := accountOfKind(e, kind, fmt.Sprint("alex", count))
 			owners := []string{user.ID, user.Username, user.Email}
@@ -70,12 +71,13 @@ func importForKinds(t *testing.T, level uint64, kinds ...string) {
 			}
 			random.Shuffle(len(lines), func(i, j int) { lines[i], lines[j] = lines[j], lines[i] })
 			person := map[string]object{
-				"same name":      userLine(user.Username, user.Email),
-				"other password": userLine(user.Username, user.Email, "password_hash", bcryptHash("y")),
-				"other name":     userLine("the-"+user.Username, user.Email),
-				"no name":        {"type": "user", "email": user.Email},
-				"invalid":        userLine(user.Username, user.Email, "password_hash", "unknown"),
-				"with id":        userLine(user.Username, user.Email, "id", user.ID),
+				"same name":            userLine(user.Username, user.Email),
+				"other password":       userLine(user.Username, user.Email, "password_hash", bcryptHash("y")),
+				"other name":           userLine("the-"+user.Username, user.Email),
+				"no name":              {"type": "user", "email": user.Email},
+				"invalid":              userLine(user.Username, user.Email, "password_hash", "unknown"),
+				"invalid without name": {"type": "user", "email": user.Email, "password_hash": "unknown"},
+				"with id":              userLine(user.Username, user.Email, "id", user.ID),
 			}[line]
 			switch {
 			case person == nil:
@@ -86,8 +88,7 @@ func importForKinds(t *testing.T, level uint64, kinds ...string) {
 			}
 			report := e.Import(lines...)
 
-			claimsName := slices.Contains([]string{"same name", "other password", "no name", "invalid"}, line)
-			for i, want := range []bool{true, kind != "registered" || !claimsName, kind != "registered"} {
+			for i, want := range []bool{true, kind != "registered", kind != "registered"} {
 				if got := keyOwner(e, owners[i]) == user.Email; got != want || !want && !strings.Contains(apitest.Encode(report.Errors), "give its id") {
 					t.Errorf("level %d, %s, with the line %q: the key for %s is added: %t, want %t; errors: %v", level, kind, line, owners[i], got, want, report.Errors)
 				}
@@ -96,40 +97,44 @@ func importForKinds(t *testing.T, level uint64, kinds ...string) {
 	}
 }
 
-// A line without a username yields one from its address, and a later line may name the key's owner by that.
-func TestImport_GivesNoKeyToAStrangerWithADerivedName(t *testing.T) {
-	t.Parallel()
-	e := apitest.StartAccounts(t, nil)
-	for kind, want := range map[string]string{"registered": "", "imported": "imported@example.com"} {
-		accountOfKind(e, kind, kind)
-		e.Import(object{"type": "user", "email": kind + "@customer.example"}, keyLine(kind, "owner", kind))
-		if got := keyOwner(e, kind); got != want {
-			t.Errorf("the key for the name of a %s account belongs to %q, want %q", kind, got, want)
-		}
-	}
-}
-
-// An import below level 16 leaves no mark. So after a sign-in, its accounts look like those that strangers have registered.
-func TestImport_RepeatsAFileOfAnEarlierLevel(t *testing.T) {
+// An account from below level 16 has no origin. Its password shows that it was imported, until the user changes it.
+func TestImport_KnowsTheAccountsOfAnEarlierLevel(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, nil)
 	e.Cluster.SetLevel(state.Level15)
+	argon2id, err := e.Cluster.User(e.Register().ID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantOutcome(t, e.Import(userLine("bob", "bob@example.com", "password_hash", argon2id.PasswordHash), keyLine("bob", "owner", "bob@example.com")),
+		"1 users, 1 keys, 0 exist, 0 updated, 0 failed")
+	if stored, err := e.Cluster.UserByName("bob"); err != nil || stored.Origin != "" {
+		t.Fatalf("the user is %+v (%v), want no field of level 16", stored, err)
+	}
+
 	hash, err := bcrypt.GenerateFromPassword([]byte(apitest.GoodPassword), bcrypt.MinCost)
 	if err != nil {
 		t.Fatal(err)
 	}
-	user := userLine("ada", "ada@example.com", "password_hash", string(hash))
-	key := keyLine("old", "owner", "ada@example.com")
-	wantOutcome(t, e.Import(user, key), "1 users, 1 keys, 0 exist, 0 updated, 0 failed")
-	if stored, err := e.Cluster.UserByName("ada"); err != nil || stored.Origin != "" {
-		t.Fatalf("the user is %+v (%v), want no field of level 16", stored, err)
+	asIn15 := createUser("ada", "ada@example.com").(state.ImportAccounts)
+	asIn15.Rows[0].User.PasswordHash = string(hash)
+	if _, err := e.Cluster.Propose(t.Context(), sha16("ada"), asIn15); err != nil {
+		t.Fatal(err)
 	}
-
-	e.Login(apitest.Person{Name: "ada"})
 	e.Cluster.SetLevel(state.Level16)
-	wantOutcome(t, e.Import(keyLine("by address", "owner", "ada@example.com")), "0 users, 0 keys, 0 exist, 0 updated, 1 failed")
-	key["enabled"] = false
-	wantOutcome(t, e.Import(user, key, keyLine("new", "owner", "ada")), "0 users, 1 keys, 1 exist, 1 updated, 0 failed")
+	const added = "0 users, 1 keys, 0 exist, 0 updated, 0 failed"
+	first := keyLine("first", "owner", "ada")
+	wantOutcome(t, e.Import(first), added)
+	e.Login(apitest.Person{Name: "ada"})
+	wantOutcome(t, e.Import(keyLine("after a sign-in", "owner", "ada@example.com")), added)
+
+	reset, err := e.Server.Operator.ResetPassword(t.Context(), apitest.Operator, "ada", account.Cleanup{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	e.Want(e.Send("POST", "/api/v1/auth/login", "", object{"username": "ada", "password": reset.Password, "new_password": "another-good-one"}), 200, "")
+	first["enabled"] = false
+	wantOutcome(t, e.Import(first, keyLine("after a new password", "owner", "ada")), "0 users, 0 keys, 0 exist, 1 updated, 1 failed")
 }
 
 func TestOperators_TrustAnAddressOnlyIfItIsProven(t *testing.T) {

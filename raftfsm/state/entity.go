@@ -27,7 +27,8 @@ type User struct {
 	PasswordVersion int64 `cbor:"91,keyasint,omitempty" level:"7"`
 	// KeysRevokedAt is when the user's API keys were last revoked all at once; 0 for never. It rises each time.
 	KeysRevokedAt int64 `cbor:"60,keyasint,omitempty" level:"6"`
-	// RehashedFrom is the [HashDigest] of the password's first hash, if ReplacePassword has replaced that.
+	// RehashedFrom is the [HashDigest] of the password's first hash, if ReplacePassword has replaced that. Below level 16, an import
+	// sets it at once.
 	RehashedFrom string `cbor:"61,keyasint,omitempty" level:"6"`
 	// Unclaimed is UnclaimedCreated, UnclaimedImported or UsedElsewhere until the account gets an identity or a lasting password.
 	// Read it with [User.UnclaimedAs].

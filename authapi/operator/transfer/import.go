@@ -441,7 +441,7 @@ var rowErrors = map[byte]ImportError{
 	rowRefusedOwner:        {Code: "invalid_line", Detail: "owner: the line of this owner was refused, so the key would work without its terms; correct that line"},
 	rowEmailChanged:        {Code: "differs", Detail: "email: this user has another address now; put that address in the line"},
 	rowContestedOwner:      {Code: "conflict", Detail: "owner: an import has refused or renamed a user with this name, and another account has it; give the owner's e-mail address or id"},
-	rowUnprovenOwner:       {Code: "conflict", Detail: "owner: anyone may have registered this account, because its address is not verified; if it belongs to the person you mean, give its id"},
+	rowUnprovenOwner:       {Code: "conflict", Detail: "owner: anyone may have registered this account, because its address is not verified; if it belongs to the person you mean, give its id as the owner"},
 	state.RowLockedOwner:   {Code: "conflict", Detail: "owner: a locked account has this name, and anyone may have registered it; give the owner's e-mail address or id"},
 	state.RowInvalid:       {Code: "invalid_line", Detail: "the record cannot be stored"},
 }

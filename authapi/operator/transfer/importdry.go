@@ -87,9 +87,7 @@ func (d *dryImport) flush(ctx context.Context) error {
 			}
 		}
 		for i := range users {
-			if err := d.claims.noteResult(&users[i], codes[i]); err != nil {
-				return err
-			}
+			d.claims.noteResult(&users[i], codes[i])
 			switch code, again, err := d.settleUser(&users[i], codes[i], d.coming); {
 			case err != nil:
 				return err
@@ -181,9 +179,6 @@ func (d *dryImport) addKey(line *importedRow) (byte, error) {
 		}
 		var holder *state.User
 		if holder, err = d.holder(line.row.Owner); holder != nil {
-			if line.row.Skips(holder) {
-				return state.RowLockedOwner, nil
-			}
 			org = holder.PersonalOrg
 		}
 	}

@@ -13,8 +13,7 @@ import (
 
 // A username is contested if an import has refused or renamed a user's line with it, and another account has the name. Such a name
 // cannot identify a key's owner. The cluster stores each such line as a claim, even if no account has the name yet: the keys often
-// come in a later file, and anyone may register the name before then. A line also claims a name that it has or yields, if
-// the account with that name may be a stranger's.
+// come in a later file, and anyone may register the name before then.
 
 // rowContestedOwner is the result for a key whose owner is named by a contested username. The state machine never returns it.
 const rowContestedOwner = 0xff
@@ -77,35 +76,12 @@ func (n *nameClaims) note(claim *state.NameClaim) {
 }
 
 // noteResult takes what the state machine says about a row.
-func (n *nameClaims) noteResult(line *importedRow, code byte) error {
+func (n *nameClaims) noteResult(line *importedRow, code byte) {
 	user := line.row.User
-	if user == nil {
-		return nil
-	}
-	if line.made || code == state.RowExists {
-		if met, err := n.meetsStranger(line.row, code); !met || err != nil {
-			return err
-		}
+	if user == nil || line.made || code == state.RowExists {
+		return
 	}
 	n.noted = append(n.noted, state.NameClaim{Username: user.Username, Address: state.HashDigest(personKey(user)), Settled: code == state.RowDone})
-	return nil
-}
-
-// meetsStranger reports whether the username of a user's row belongs to an account that may be a stranger's. That does not matter if the
-// row's id or password shows that the person has an account already.
-func (n *nameClaims) meetsStranger(row state.ImportRow, code byte) (bool, error) {
-	if code == state.RowDone {
-		return false, nil
-	}
-	holder, err := n.holder(row.User.Username)
-	if holder == nil {
-		return false, err
-	}
-	if doubt, err := n.importer.mayBeStranger(holder); !doubt || err != nil {
-		return false, err
-	}
-	known, err := n.importer.storedUser(row)
-	return known == nil || known.ID != row.User.ID && !hasHash(known, row.User.PasswordHash), err
 }
 
 // noteBackup takes the users of a backup who have not returned.
@@ -157,10 +133,8 @@ func (n *nameClaims) apply(change state.NameClaim) error {
 		if err != nil {
 			return err
 		}
-		if holder != nil && !(state.NameClaims{}).After(change).Contest(holder) {
-			if doubt, err := n.importer.mayBeStranger(holder); !doubt || err != nil {
-				return err // the line is about the account that has the name
-			}
+		if holder != nil && !n.importer.Accounts.HasProvisionalEmail(holder) && !(state.NameClaims{}).After(change).Contest(holder) {
+			return nil // the line is about the account that has the name
 		}
 	}
 	before, err := n.of(change.Username)
@@ -186,18 +160,15 @@ func (n *nameClaims) store(ctx context.Context) error {
 
 // refusal returns the result for a key that names its owner by a username, or 0 if the key may be proposed.
 func (n *nameClaims) refusal(row state.ImportRow) (byte, error) {
-	claims, err := n.of(row.Owner)
-	if err != nil || len(claims.Addresses) == 0 {
-		return 0, err
-	}
 	holder, err := n.holder(row.Owner)
 	switch {
 	case err != nil || holder == nil: // if it were proposed, a namesake could register first
 		return state.RowNoOwner, err
-	case n.importer.Accounts.HasProvisionalEmail(holder): // in a dry run, it still has the claim's address
+	case n.importer.Accounts.HasProvisionalEmail(holder): // in a dry run, it still has a claim's address
 		return state.RowLockedOwner, nil
-	case claims.Contest(holder):
-		return rowContestedOwner, nil
+	}
+	if claims, err := n.of(row.Owner); err != nil || claims.Contest(holder) {
+		return rowContestedOwner, err
 	}
 	return n.importer.refuseStranger(row.Key, holder)
 }

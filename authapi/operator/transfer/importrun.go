@@ -231,9 +231,7 @@ func (r *importRun) settle(line *importedRow, code byte) error {
 		r.early = append(r.early, *line)
 		return nil
 	}
-	if err := r.claims.noteResult(line, code); err != nil {
-		return err
-	}
+	r.claims.noteResult(line, code)
 	code, again, err := r.settleUser(line, code, nil)
 	switch {
 	case err != nil:

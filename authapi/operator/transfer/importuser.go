@@ -66,6 +66,9 @@ func (m *Importer) importUserRow(l *importLine, fields []string, created int64) 
 			return line, "password_hash: " + wrong
 		}
 		m.Passwords.Learn(user.PasswordHash)
+		if m.State.Level() < state.Level16 { // for wasImported
+			user.RehashedFrom = state.HashDigest(user.PasswordHash)
+		}
 	}
 	lacksItsHash := l.PasswordHash == "" && string(l.HasPassword) == "true"
 	if lacksItsHash {
@@ -187,28 +190,22 @@ func (m *Importer) ownerOf(line *importedRow) (owner *state.User, refusal byte, 
 // rowUnprovenOwner is the result of a new key that would go to an account that a stranger may have registered.
 const rowUnprovenOwner = 0xfc
 
-// mayBeStranger reports whether an account may belong to another person than the one who has its address in the other system.
-// An account from below level 16 has no origin, so only its password can show that an import has made it.
-func (m *Importer) mayBeStranger(user *state.User) (bool, error) {
-	if user.Origin != "" || user.Unclaimed != "" || password.Foreign(user.PasswordHash) {
-		return false, nil
-	}
-	proven, err := m.Accounts.HasProvenEmail(user)
-	return !proven, err
+// wasImported reports whether an import has made an account. One from below level 16 has no origin, so its password must show that.
+func wasImported(user *state.User) bool {
+	return user.Origin == state.UnclaimedImported || user.Unclaimed == state.UsedElsewhere || user.RehashedFrom != "" || password.Foreign(user.PasswordHash)
 }
 
-// refuseStranger returns rowUnprovenOwner or 0. The line of a key that exists passes, because it may remove access.
+// refuseStranger returns rowUnprovenOwner or 0, for a key that names its owner by a username or an address. A stranger can register
+// either. The line of a key that exists passes, because it may remove access.
 func (m *Importer) refuseStranger(key *state.APIKey, owner *state.User) (byte, error) {
-	if doubt, err := m.mayBeStranger(owner); !doubt || err != nil {
+	if wasImported(owner) {
+		return 0, nil
+	}
+	if proven, err := m.Accounts.HasProvenEmail(owner); proven || err != nil {
 		return 0, err
 	}
 	if old, err := m.State.KeyByHash([32]byte(key.Hash)); old != nil || err != nil {
 		return 0, err
 	}
 	return rowUnprovenOwner, nil
-}
-
-// hasHash reports whether a stored user's password is the one that an import has brought with this hash.
-func hasHash(user *state.User, hash string) bool {
-	return hash != "" && (hash == user.PasswordHash || state.HashDigest(hash) == user.RehashedFrom)
 }

@@ -250,7 +250,7 @@ func (r *reimport) compareUser(line *importedRow, stored state.ImportRow, sure b
 			Audit: r.events("user.email_unverified", old.PersonalOrg, replica.KindUser, old.ID),
 		})
 	}
-	same := user.PasswordHash == "" || hasHash(old, user.PasswordHash)
+	same := user.PasswordHash == "" || user.PasswordHash == old.PasswordHash || state.HashDigest(user.PasswordHash) == old.RehashedFrom
 	if d.note("password_hash", !same, sure && old.PasswordHash == "" && old.DisabledAt == 0) {
 		old.PasswordHash = user.PasswordHash
 		cmds = append(cmds, state.SetPassword{
