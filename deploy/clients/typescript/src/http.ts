@@ -18,6 +18,8 @@ export interface Response {
 export interface Exchange {
   response: Promise<Response>;
   abort(reason: Error): void;
+  /** Closes only the sending side, if that is possible. From then on, the node bills nothing. */
+  halfClose?(): void;
 }
 
 /** Sends a request with `node:http`, which takes a fraction of the CPU time of `fetch`. It follows no redirect. */
@@ -32,7 +34,7 @@ export function send(url: string, { method, headers, body }: Request): Exchange 
     });
   });
   request.end(body);
-  return { response, abort: (reason) => request.destroy(reason) };
+  return { response, abort: (reason) => request.destroy(reason), halfClose: () => request.socket?.end() };
 }
 
 /** Is `send` with the caller's own `fetch`. */

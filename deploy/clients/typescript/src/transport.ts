@@ -58,6 +58,9 @@ interface Call extends IdempotentOptions, UpdateOptions {
 // that gave up meanwhile would never learn the secret or the hold's id.
 const writeTimeoutMs = 10_000;
 
+// How long an attempt still reads after its timeout. A response that is on its way has been billed.
+const crossingMs = 60;
+
 // The wait before a node is asked again for the result of an earlier attempt.
 const inFlightPauseMs = 500;
 
@@ -123,11 +126,16 @@ export class Transport {
   async #attempt(url: string, request: Request, timeoutMs: number, { holds, signal, decode }: Call): Promise<unknown> {
     let exchange: Exchange | undefined;
     let aborted = false;
+    const noAnswer = () => new Error(`no answer within ${timeoutMs} ms`);
     const abort = () => {
       aborted = true;
-      exchange?.abort(new Error(`no answer within ${timeoutMs} ms`));
+      exchange?.abort(noAnswer());
     };
-    const stopTimer = afterRunning(timeoutMs, abort);
+    let stopTimer = afterRunning(timeoutMs, () => {
+      aborted = true;
+      exchange?.halfClose?.();
+      stopTimer = afterRunning(crossingMs, abort);
+    });
     signal?.addEventListener("abort", abort);
     try {
       for (;;) {
@@ -135,6 +143,8 @@ export class Transport {
         try {
           return answerOf(request, await exchange.response, decode);
         } catch (error) {
+          // A proxy may react to the closed side with an error of its own.
+          if (aborted && !(error instanceof SluiceError && error.code)) throw noAnswer();
           if (!holds || !inFlight(error)) throw error;
           exchange = undefined;
           await pause(inFlightPauseMs, undefined, { signal });
@@ -156,7 +166,9 @@ function afterRunning(ms: number, expire: () => void): () => void {
   let quarters = 0;
   let last: NodeJS.Immediate | undefined;
   const timer = setInterval(() => {
-    if (++quarters === 4) last = setImmediate(expire);
+    if (++quarters < 4) return;
+    clearInterval(timer);
+    last = setImmediate(expire);
   }, Math.ceil(ms / 4));
   return () => {
     clearInterval(timer);

@@ -1,5 +1,7 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
+import { once } from "node:events";
+import { type AddressInfo, connect, createServer } from "node:net";
 import { before, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import express from "express";
@@ -111,4 +113,22 @@ test("a busy event loop bills nothing twice", async () => {
     await eventually(async () => assert.partialDeepStrictEqual(await sluice.getBalance(customer.id), { held: 0 }));
     assert.equal((await sluice.getBalance(customer.id)).spent, calls);
   }
+});
+
+// The node has sent its response before it learns that the client gives up.
+test("a response that crosses the timeout is not asked for again", async (t) => {
+  const delayed = createServer({ allowHalfOpen: true }, (client) => {
+    const { hostname, port } = new URL(dev.nodes[0]);
+    const node = connect(Number(port), hostname);
+    client.pipe(node, { end: false });
+    client.on("end", () => node.pipe(client)).on("error", () => {});
+    t.after(() => [client, node].map((socket) => socket.destroy()));
+  }).listen(0, "127.0.0.1");
+  t.after(() => delayed.close());
+  await once(delayed, "listening");
+  const nodes = [`http://127.0.0.1:${(delayed.address() as AddressInfo).port}`, ...dev.nodes];
+  const customer = await newCustomer();
+  await verify({})(new Sluice({ nodes, key: dev.key }), customer);
+  await eventually(async () => assert.partialDeepStrictEqual(await sluice.getBalance(customer.id), { held: 0 }));
+  assert.equal((await sluice.getBalance(customer.id)).spent, 1);
 });
