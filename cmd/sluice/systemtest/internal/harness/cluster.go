@@ -380,7 +380,7 @@ func (c *Cluster) Join(t *testing.T, by int) (node int) {
 	}
 	c.URLs = append(c.URLs, fmt.Sprintf("http://127.0.0.1:%d", port))
 	c.StartNode(t, node)
-	c.WaitReadyz(t, node, 2*ReadyWithin)
+	c.WaitReadyz(t, node, 4*ReadyWithin) // after an election, the stabilization time begins again
 	return node
 }
 
